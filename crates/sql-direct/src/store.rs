@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use keystead_index::Search;
 use keystead_stream::{MapCodec, Result};
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -66,6 +67,14 @@ pub struct Change {
     pub expected: Expected,
     /// `None` deletes it.
     pub value: Option<Bytes>,
+}
+
+/// The keys of a statement that has lost a race. They stay locked for a moment, so that its next round wins.
+pub struct Reserved {
+    /// Their entries.
+    pub entries: BTreeMap<Bytes, Option<Version>>,
+    /// Dropping it unlocks them.
+    pub locks: Box<dyn Any + Send + Sync>,
 }
 
 /// One partition's answer to a [`Search`].
@@ -180,7 +189,15 @@ pub trait Store: RowStore {
     fn begin(&self) -> Option<Arc<dyn Transaction>>;
 
     /// Makes all changes at one moment, or none if a condition fails. With a shard, it appends their values.
-    async fn change_all(&self, map: &str, codec: MapCodec, shard: Option<u32>, changes: Vec<Change>) -> Result<bool>;
+    /// It takes what is `reserved`, and may put a new reservation there after a failure.
+    async fn change_all(
+        &self,
+        map: &str,
+        codec: MapCodec,
+        shard: Option<u32>,
+        changes: Vec<Change>,
+        reserved: &mut Option<Reserved>,
+    ) -> Result<bool>;
 
     /// Writes the rows that are new, unless they would leave a gap. Returns the producer's next number before and after.
     async fn push(&self, map: &str, codec: MapCodec, batch: Batch) -> Result<[u64; 2]>;

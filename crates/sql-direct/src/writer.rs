@@ -1,6 +1,6 @@
 //! Completes a statement's rows with their defaults, and runs the rounds of its [`Edit`].
 
-use crate::store::WRITE_CONFLICT;
+use crate::store::{Reserved, WRITE_CONFLICT};
 use crate::{Edit, Gate, Need, assign};
 use keystead_sql_exec::budget::Held;
 use keystead_sql_exec::data::{Row, SqlType, Value};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// In each round of a contended row, some session wins.
 const MAX_ROUNDS: usize = 2_000;
-/// A statement with many rows may keep losing to smaller ones.
+/// A statement that is too large to reserve its rows may keep losing to smaller ones.
 const MAX_CONTENDED_MS: u64 = 15_000;
 /// The entries that are read before they are charged to the statement.
 const READ_KEYS: usize = 256;
@@ -107,27 +107,35 @@ impl Writer {
             let (target, transaction) = (self.edit.target().clone(), self.gate.transaction());
             transaction.into_iter().filter(|_| !self.edit.is_plain_insert()).for_each(|it| it.make_strict());
             self.edit.is_whole = self.edit.open() > 1 && (self.is_atomic || transaction.is_some());
-            let mut until_ms = None;
+            let (mut until_ms, mut reserved) = (None, None);
             for round in 0..MAX_ROUNDS {
                 if self.edit.is_done() {
                     return Ok(self.edit.take_results());
-                } else if round > 0 && self.edit.is_whole {
+                } else if round > 0 && self.edit.is_whole && reserved.is_none() {
                     let now_ms = self.gate.open(Need::Session)?.clock_ms();
                     if now_ms > *until_ms.get_or_insert(now_ms + MAX_CONTENDED_MS) {
                         break;
                     }
                 }
-                self.round(target.map(), target.format.formats().1).await?;
+                self.round(target.map(), target.format.formats().1, &mut reserved).await?;
             }
             let error = Error::new(ErrorKind::Unavailable, "other sessions keep changing the rows");
             Err(error.with_remedy("repeat the statement").with_code(Some(WRITE_CONFLICT)))
         })
     }
 
-    async fn round(&mut self, map: &str, codec: keystead_stream::MapCodec) -> Result<()> {
+    async fn round(
+        &mut self,
+        map: &str,
+        codec: keystead_stream::MapCodec,
+        reserved: &mut Option<Reserved>,
+    ) -> Result<()> {
         let (store, keys) = (self.gate.rows(Need::Write(map))?, self.edit.reads());
-        let (mut entries, mut held) = (Vec::new(), Held::default());
-        for keys in keys.chunks(READ_KEYS) {
+        let known = reserved.as_mut().and_then(|it| keys.iter().map(|key| it.entries.remove(key)).collect());
+        // A read would wait for the statement's own locks.
+        reserved.take_if(|_| known.is_none());
+        let (mut entries, mut held): (Vec<_>, _) = (known.unwrap_or_default(), Held::default());
+        for keys in keys[entries.len()..].chunks(READ_KEYS) {
             let read = store.read(map, keys.to_vec()).await?;
             held.add_rows(read.iter().flatten().map(|entry| entry.value.len()).sum())?;
             entries.extend(read);
@@ -136,7 +144,8 @@ impl Writer {
         let changes = self.edit.decide(entries)?;
         let (count, is_buffered) = (changes.len(), self.gate.transaction().is_some());
         if self.edit.is_whole && !is_buffered {
-            let is_written = self.gate.open(Need::Write(map))?.change_all(map, codec, self.shard, changes).await?;
+            let is_written =
+                self.gate.open(Need::Write(map))?.change_all(map, codec, self.shard, changes, reserved).await?;
             self.edit.settle(if is_written { Vec::new() } else { (0..count).collect() });
             return Ok(());
         }

@@ -18,10 +18,12 @@ use keystead_node::{GridService, Node};
 use keystead_runtime::value_codec;
 use keystead_sql::session::Source;
 use keystead_sql_direct::Transaction;
-use keystead_sql_direct::store::{Batch, Change, Entry, Expected, Found, RowStore, Start, Store, Version, Watch};
+use keystead_sql_direct::store::{
+    Batch, Change, Entry, Expected, Found, Reserved, RowStore, Start, Store, Version, Watch,
+};
 use keystead_stream::MapCodec;
 use keystead_transactions::snapshots::look;
-use keystead_transactions::tables::{Changes, slot_in};
+use keystead_transactions::tables::{Changes, Reservation, slot_in};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -346,7 +348,9 @@ impl Store for PeerHost {
         codec: MapCodec,
         shard: Option<u32>,
         changes: Vec<Change>,
+        reserved: &mut Option<Reserved>,
     ) -> keystead_stream::Result<bool> {
+        let mut reservation = reserved.take().and_then(|it| Some(*it.locks.downcast::<Reservation>().ok()?));
         let is_blind = changes.iter().all(|change| change.expected == Expected::Any);
         let node = self.lowered(|node| async { Ok(node) }).await?;
         let divided = self.lowered(|node| {
@@ -354,7 +358,8 @@ impl Store for PeerHost {
             async move { divide(&node, map, codec, changes) }
         });
         let (divided, requests) = divided.await?;
-        if changes.len() <= 1 || is_blind && (requests.len() == 1 || !has_transactions(&node)) {
+        let needs_no_locks = changes.len() <= 1 || is_blind && (requests.len() == 1 || !has_transactions(&node));
+        if needs_no_locks && reservation.is_none() {
             return match shard {
                 Some(shard) => self.append(map, codec, shard, changes).await.map(|()| true),
                 None => self.change(map, codec, changes).await.map(|failed| failed.is_empty()),
@@ -369,8 +374,12 @@ impl Store for PeerHost {
                     (_, change) => all.change(map, change),
                 }
             }
-            let is_written = all.commit(self.random_id()).await?;
-            if !is_written {
+            let is_written = all.commit_or_reserve(self.random_id(), &mut reservation).await?;
+            if let Some(mut locks) = reservation {
+                let version = |(key, entry): (_, Option<_>)| Ok((key, entry.map(version_of).transpose()?));
+                let entries = std::mem::take(&mut locks.entries).into_iter().map(version).collect::<Result<_>>()?;
+                *reserved = Some(Reserved { entries, locks: Box::new(locks) });
+            } else if !is_written {
                 clock::sleep(Duration::from_micros(self.ports.random.next_u64() % MAX_PAUSE_MICROS)).await;
             }
             Ok(is_written)

@@ -6,18 +6,20 @@
 //! A transaction that only reads first goes without locks, and then checks that nothing has changed meanwhile.
 
 use crate::home::{Claim, Decided, Home};
-use crate::limits::{LOCK_WAIT, MAX_FETCHED_BYTES, MAX_FETCHES};
+use crate::limits::{LOCK_WAIT, MAX_FETCHED_BYTES, MAX_FETCHES, RESERVED_FOR};
 use crate::links::Links;
 use crate::messages::{ClaimId, Granted, Lock, Message, Named, Room, Writes, decode};
 use crate::stored::{slot_of, slots_of};
 use bytes::Bytes;
 use futures::future::join_all;
+use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::transaction::Step;
 use keystead_base::types::{HybridTime, MapDescriptor, ReplyBody, Slot};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -57,6 +59,14 @@ pub struct Attempt {
     unlocked: Option<Vec<Step>>,
     /// How often it has given up locks.
     restarts: u32,
+}
+
+/// The locks and rows that an attempt has left to a later one.
+pub(crate) struct Suspended {
+    pub(crate) claims: BTreeMap<u64, (Slot, Claim)>,
+    slots: BTreeMap<Slot, u64>,
+    fetched: Arc<Fetched>,
+    bytes: usize,
 }
 
 /// Rows to be requested under one claim.
@@ -139,6 +149,12 @@ impl Attempt {
     /// The claim that has locked a slot.
     pub(crate) fn claim_of(&self, slot: Slot) -> Option<ClaimId> {
         self.claims.get(self.slots.get(&slot)?).map(|(_, claim)| claim.id)
+    }
+
+    /// This peer's copy of a row, if it has one. It may be out of date, and may be read from disk.
+    pub fn local_copies(&self) -> impl Fn(&[u8]) -> Option<Bytes> + Send + use<> {
+        let links = self.links.clone();
+        move |row| links.local_copy(row)
     }
 
     /// Adds a map, before any of its rows are fetched.
@@ -300,7 +316,7 @@ impl Attempt {
     /// Releases the claims in this partition and in all higher ones, and forgets their rows.
     fn give_up(&mut self, partition: Slot) {
         self.restarts += 1;
-        for (number, (of_claim, claim)) in std::mem::take(&mut self.claims) {
+        for (number, (of_claim, claim)) in take(&mut self.claims) {
             match of_claim < partition {
                 true => drop(self.claims.insert(number, (of_claim, claim))),
                 false => claim.release(&*self.links, HybridTime::default()),
@@ -322,6 +338,26 @@ impl Attempt {
         self.fetches = 0;
     }
 
+    /// Leaves its locks to the attempt that resumes `id` within [`RESERVED_FOR`]. To all others, the two are one slow attempt.
+    pub fn suspend(&mut self, id: u128) {
+        let empty = Arc::new(Fetched { time: self.fetched.time, ..Fetched::default() });
+        let (claims, slots, bytes) = (take(&mut self.claims), take(&mut self.slots), take(&mut self.bytes));
+        self.home.put_suspended(id, Suspended { claims, slots, fetched: replace(&mut self.fetched, empty), bytes });
+        let (home, links) = (self.home.clone(), self.links.clone());
+        clock::spawn(async move {
+            clock::sleep(RESERVED_FOR).await;
+            home.release_suspended(id, &*links);
+        });
+    }
+
+    /// Takes over the locks that were left under `id`, and returns whether there were any. It must have none yet.
+    pub fn resume(&mut self, id: u128) -> bool {
+        let Some(Suspended { claims, slots, mut fetched, bytes }) = self.home.take_suspended(id) else { return false };
+        Arc::make_mut(&mut fetched).time = fetched.time.max(self.fetched.time);
+        (self.claims, self.slots, self.fetched, self.bytes) = (claims, slots, fetched, bytes);
+        true
+    }
+
     /// Ends the attempt with a reply and its writes, all of which are in locked slots. Returns when the executor has
     /// taken them, or has failed to.
     ///
@@ -338,7 +374,7 @@ impl Attempt {
         counter.fetch_add(1, Ordering::Relaxed);
         let (reply, mut writes) =
             result.map_or_else(|error| (Err(error), BTreeMap::new()), |(reply, all)| (Ok(reply), all));
-        let claims = std::mem::take(&mut self.claims).into_iter();
+        let claims = take(&mut self.claims).into_iter();
         let claims = claims.map(|(number, (_, claim))| (claim, writes.remove(&number).unwrap_or_default())).collect();
         self.home.put_decided(self.number, Decided { reply, time: self.fetched.time, claims });
         drop(self.links.call(Message::Decide(self.home.run, self.number).to(self.slot), LOCK_WAIT).await);

@@ -1,6 +1,7 @@
 //! What a run of a home's executor shares with its attempts. It ends with the run, which aborts every claim that has no
 //! decision in the log.
 
+use crate::attempt::Suspended;
 use crate::limits::LOCK_WAIT;
 use crate::links::Links;
 use crate::messages::{ClaimId, Message, Writes};
@@ -26,6 +27,8 @@ struct State {
     sealed: BTreeSet<ClaimId>,
     /// The results that wait for the executor, by the number of their attempt.
     decided: BTreeMap<u64, Decided>,
+    /// The locks that wait for a commit, by its id.
+    suspended: BTreeMap<u128, Suspended>,
     /// The decisions that their participants have committed.
     delivered: Vec<ClaimId>,
 }
@@ -92,6 +95,23 @@ impl Home {
     /// Takes an attempt's result.
     pub fn take_decided(&self, attempt: u64) -> Option<Decided> {
         self.state().decided.remove(&attempt)
+    }
+
+    pub(crate) fn put_suspended(&self, id: u128, suspended: Suspended) {
+        // Dropping a claim locks the state.
+        let earlier = self.state().suspended.insert(id, suspended);
+        drop(earlier);
+    }
+
+    pub(crate) fn take_suspended(&self, id: u128) -> Option<Suspended> {
+        self.state().suspended.remove(&id)
+    }
+
+    /// Releases the locks that wait for this commit, if there are any.
+    pub fn release_suspended(&self, id: u128, links: &dyn Links) {
+        for (_, claim) in self.take_suspended(id).into_iter().flat_map(|suspended| suspended.claims.into_values()) {
+            claim.release(links, HybridTime::default());
+        }
     }
 
     /// Notes that a decision is no longer needed.

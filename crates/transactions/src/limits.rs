@@ -20,6 +20,10 @@ pub const REPLY_BYTES: usize = 4 << 20;
 pub const MAX_ATTEMPTS: usize = 4_096;
 /// How long a snapshot, a read from it, or a commit of tables is tried.
 pub const RETRY_FOR: Duration = Duration::from_secs(30);
+/// How long the keys of a statement that has lost a race stay locked for its next commit.
+pub const RESERVED_FOR: Duration = Duration::from_secs(1);
+/// The most bytes of entries that are reserved so.
+pub const MAX_RESERVED_BYTES: usize = 512 << 10;
 /// How long the parts of a large commit wait for it.
 pub const STAGED_FOR: Duration = Duration::from_secs(300);
 /// The shortest and the longest time for which a snapshot may hold a partition's writes.

@@ -25,6 +25,9 @@ pub trait Links: Send + Sync + 'static {
     /// Sends a step to its partition's leader, with retries, and returns the encoded reply.
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>>;
 
+    /// A row as this peer's replica has it; `None` also without a replica. It may wait for the disk.
+    fn local_copy(&self, row: &[u8]) -> Option<Bytes>;
+
     /// Raises the grid's format version to that of transactions, unless it is there.
     fn require_version(&self) -> BoxFuture<'static, Result<()>>;
 

@@ -90,9 +90,9 @@ pub enum Message {
         /// Whether it adds no row.
         frees: bool,
     },
-    /// Deletes the parts of a commit that has failed.
+    /// Deletes the parts of a commit that has failed, or releases the locks that are reserved for it.
     Discard(u128),
-    /// To the home. Answered with whether it is committed.
+    /// To the home. Answered with an [`Outcome`](crate::tables::Outcome).
     Commit(Box<Commit>),
     /// To the home's executor: these claims have their place in the order, although they have no decision yet.
     Seal(Vec<ClaimId>),

@@ -11,7 +11,7 @@ use keystead_base::types::transaction::{FORMAT_VERSION, Step};
 use keystead_base::types::{Command, Operation, PartitionId, ReplyBody, Slot};
 use keystead_meta::pipelines::activate;
 use keystead_meta::{MetaView, ring};
-use keystead_transactions::{Links, Stats};
+use keystead_transactions::{Links, Stats, stored};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -69,6 +69,11 @@ impl Links for RouterLinks {
                 _ => Err(Error::internal("a transaction's step has a reply of another kind")),
             }
         })
+    }
+
+    fn local_copy(&self, row: &[u8]) -> Option<Bytes> {
+        let partition = ring::partition_of(stored::slot_of(row), self.view.borrow().partitions());
+        self.router.upgrade()?.member_here(partition.group())?.state.get(row).ok()?
     }
 
     fn require_version(&self) -> BoxFuture<'static, Result<()>> {

@@ -1,15 +1,17 @@
 //! Divides a commit among the partitions, and sends it.
 
-use super::{Commit, Part, Parts, Rows, Seen, Share, slot_in};
+use super::{Commit, Outcome, Part, Parts, Rows, Seen, Share, slot_in};
 use crate::limits::{LOCK_WAIT, RETRY_FOR};
 use crate::links::{Links, await_version};
 use crate::messages::{Message, Named, decode, encode};
 use bytes::Bytes;
+use futures::channel::oneshot;
 use futures::future::join_all;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::types::table::Change;
-use keystead_base::types::{Condition, MapDescriptor, Slot, Value};
+use keystead_base::types::{Condition, MapDescriptor, Slot, StoredValue, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,6 +28,15 @@ struct Building {
     bytes: usize,
     slots: BTreeSet<Slot>,
     seen: Vec<Seen>,
+}
+
+/// Keys that stay locked for a moment after a conflict. Dropping this unlocks them.
+pub struct Reservation {
+    /// Their entries.
+    pub entries: Vec<(Bytes, Option<StoredValue>)>,
+    id: u128,
+    home: Slot,
+    used: oneshot::Sender<()>,
 }
 
 /// The reads and writes of one commit. A key may occur once.
@@ -98,8 +109,42 @@ impl Changes {
     /// # Errors
     /// Why a partition does not take the rows, or is unavailable. The error says if the commit may have taken effect.
     pub async fn commit(self, id: u128) -> Result<bool> {
-        let Changes { links, shares: built, written, home: Some(home), bytes } = self else { return Ok(true) };
-        let mut commit = Box::new(Commit { id, maps: Named(written), slots: Vec::new(), shares: Vec::new() });
+        Ok(self.send(id, false).await? == Outcome::Committed)
+    }
+
+    /// As [`Changes::commit`], for writes to one map. A conflict may leave a reservation, with which the next commit of
+    /// these keys cannot lose again.
+    ///
+    /// # Errors
+    /// As [`Changes::commit`].
+    pub async fn commit_or_reserve(mut self, mut id: u128, reservation: &mut Option<Reservation>) -> Result<bool> {
+        let (reserved, links) = (reservation.take(), self.links.clone());
+        let Some(home) = &mut self.home else { return Ok(true) };
+        if let Some(reserved) = reserved {
+            (id, *home) = (reserved.id, reserved.home);
+            // From now on a `Discard` could delete staged parts that a decision needs.
+            let _ = reserved.used.send(());
+        }
+        let (home, reserves) = (*home, self.bytes <= PART_BYTES);
+        let entries = match self.send(id, reserves).await? {
+            Outcome::Reserved(entries) => entries,
+            other => return Ok(other == Outcome::Committed),
+        };
+        let (used, is_used) = oneshot::channel();
+        clock::spawn(async move {
+            if is_used.await.is_err() {
+                drop(links.call(Message::Discard(id).to(home), LOCK_WAIT).await);
+            }
+        });
+        *reservation = Some(Reservation { entries, id, home, used });
+        Ok(false)
+    }
+
+    async fn send(self, id: u128, reserves: bool) -> Result<Outcome> {
+        let Changes { links, shares: built, written, home: Some(home), bytes } = self else {
+            return Ok(Outcome::Committed);
+        };
+        let mut commit = Box::new(Commit { id, maps: Named(written), slots: Vec::new(), shares: Vec::new(), reserves });
         let (mut staged, mut stores) = (Vec::new(), Vec::new());
         for (partition, Building { mut parts, slots, seen, .. }) in built {
             let slot = slots.first().copied().unwrap_or(partition);
@@ -136,7 +181,7 @@ impl Changes {
             },
             Err(error) => Err(error),
         };
-        if committed != Ok(true) {
+        if committed != Ok(Outcome::Committed) {
             join_all(stores.into_iter().map(|slot| links.call(Message::Discard(id).to(slot), LOCK_WAIT))).await;
         }
         committed

@@ -6,7 +6,7 @@
 
 mod changes;
 
-pub use changes::Changes;
+pub use changes::{Changes, Reservation};
 
 use crate::attempt::{Attempt, unavailable};
 use crate::limits::LOCK_WAIT;
@@ -16,7 +16,7 @@ use futures::future::try_join_all;
 use keystead_base::clock;
 use keystead_base::error::Result;
 use keystead_base::types::table::Change;
-use keystead_base::types::{Condition, MapDescriptor, MapId, Slot, Value, affinity_of, slot_of};
+use keystead_base::types::{Condition, MapDescriptor, MapId, Slot, StoredValue, Value, affinity_of, slot_of};
 use keystead_index::Search;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -94,6 +94,19 @@ pub struct Commit {
     pub slots: Vec<Slot>,
     /// Each with one of its locked slots, or else with any slot of its partition.
     pub shares: Vec<(Slot, Share)>,
+    /// Whether a conflict is to leave its slots locked. It must be inline, and write one map.
+    pub reserves: bool,
+}
+
+/// The reply to a [`Commit`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Everything is written.
+    Committed,
+    /// Nothing is written.
+    Conflict,
+    /// Nothing is written, and the keys have these entries. They stay locked for the next commit with the same id.
+    Reserved(Vec<(Bytes, Option<StoredValue>)>),
 }
 
 /// Asks a partition whether its share can be written.

@@ -128,6 +128,35 @@ async fn concurrent_writes_take_effect_once_through_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn statements_of_many_rows_and_of_one_all_succeed_on_the_same_rows() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    let values = Vec::from_iter((0..100).map(|id| format!("({id}, 0, 0)"))).join(", ");
+    run(&client, &format!("CREATE TABLE t (id INT PRIMARY KEY, small INT, large INT); INSERT INTO t VALUES {values}"))
+        .await;
+    let is_done = std::cell::Cell::new(false);
+    let small = futures::future::join_all((0..8).map(async |id| {
+        let mut count = 0;
+        while !is_done.get() {
+            run(&client, &format!("UPDATE t SET small = small + 1 WHERE id = {id}")).await;
+            count += 1;
+        }
+        count
+    }));
+    let large = async {
+        for _ in 0..5 {
+            run(&client, "UPDATE t SET large = large + 1").await;
+            // This loses its first round, and then has nothing to write.
+            assert!(client.sql("INSERT INTO t VALUES (0, 0, 0), (1000, 0, 0)").await.is_err());
+        }
+        is_done.set(true);
+    };
+    let (counts, ()) = tokio::join!(small, large);
+    let expected = (counts.into_iter().sum(), 500);
+    assert_eq!(rows::<(i64, i64)>(&client, "SELECT SUM(small), SUM(large) FROM t").await, [expected]);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn scripts_give_their_results_or_errors() {
     let ((grid, client), mut wrong) = (one_peer(|builder| builder).await, Vec::new());
     for case in include_str!("table_cases.sql").trim().split("\n\n") {

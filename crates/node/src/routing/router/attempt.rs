@@ -67,7 +67,7 @@ pub(super) enum Route {
 impl Router {
     /// The local replica, if its view of the leader is usable. A replica that has moved away receives no more updates.
     /// A new replica knows no members until it has received the state, which may take longer than any request waits.
-    pub(super) fn member_here(&self, group: GroupId) -> Option<Arc<Hosted>> {
+    pub(in crate::routing) fn member_here(&self, group: GroupId) -> Option<Arc<Hosted>> {
         let hosted = self.hosting.get(group)?;
         let leadership = hosted.leadership();
         let has_moved = || self.directory.view().is_given_up(group, hosted.group.replica());

@@ -1,12 +1,14 @@
 //! Runs units that use other partitions or locked slots, many of them as one transaction.
 //!
-//! A script may use keys that it has not declared, and any command may need pages. So a run guesses that a missing
-//! entry does not exist, goes on, and notes every row that it misses. Those are fetched, and the units run again. Only
-//! results that rest on no guess are committed.
+//! A script may use keys that it has not declared, and any command may need pages. So a run guesses each row that is
+//! not fetched yet: it takes this peer's copy, or else assumes that there is none. The guessed rows are then locked and
+//! fetched, and the units run again unless every guess was right.
 
 use super::unit::{self, BUSY, Database, Executed, Interrupt, OVER_BUDGET, error_text, too_slow};
 use super::{BATCH_TIME, pages};
 use crate::executor::transactions::Draft;
+use crate::state::expiry::is_expired;
+use crate::state::indexes::Indexes;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, Threads, run_on};
 use keystead_base::error::{Code, Result};
@@ -15,8 +17,8 @@ use keystead_resp::Environment;
 use keystead_resp::limits::MAX_READ_BYTES;
 use keystead_resp::unit::{Answer, Unit, VERSION, Work};
 use keystead_transactions::{Attempt, Fetched, Writes};
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -27,7 +29,7 @@ const MAX_UNITS: usize = 256;
 const MAX_BYTES: usize = 512 << 10;
 /// After so many fetches, it commits the units that are complete. Their sender submits the others again.
 const PATIENCE: u32 = 7;
-/// The guesses after which a unit is stopped, in case it waits for a key to exist.
+/// The guesses after which a unit is stopped, in case it waits for a key to change.
 const MAX_GUESSES: usize = 1 << 16;
 
 /// The units of a batch.
@@ -48,8 +50,8 @@ struct Pass {
     ran: usize,
     complete: Complete,
     missing: BTreeSet<Bytes>,
-    /// Whether every missing row was taken to be absent. A missing page makes its unit fail instead.
-    has_only_guessed: bool,
+    /// What the missing rows that were read are assumed to be; `None` if a unit has failed for want of a guess.
+    guessed: Option<BTreeMap<Bytes, Option<Bytes>>>,
 }
 
 /// The first units, which have missed nothing, and the lengths of their replies and writes.
@@ -61,12 +63,13 @@ struct Complete {
 }
 
 impl Pass {
-    /// Whether another run would give the same, now that the missing rows are fetched. That is common: scripts make up
-    /// the keys of new jobs and sessions.
+    /// Whether another run would give the same, now that the missing rows are fetched.
     fn was_right(&self, fetched: &Fetched) -> bool {
-        self.has_only_guessed
-            && fetched.rooms.values().all(Vec::is_empty)
-            && self.missing.iter().all(|row| fetched.rows.get(row) == Some(&None))
+        fetched.rooms.values().all(Vec::is_empty)
+            && self
+                .guessed
+                .as_ref()
+                .is_some_and(|all| all.iter().all(|(row, guess)| fetched.rows.get(row) == Some(guess)))
     }
 
     fn into_result(mut self) -> (ReplyBody, Vec<Writes>) {
@@ -95,6 +98,7 @@ impl Spanning {
         let declared =
             |units: &[Unit]| BTreeSet::from_iter(units.iter().flat_map(Unit::keys).map(|key| database.row(&key)));
         let (mut count, mut missing, mut guessed) = (most, declared(&units[..most]), None::<(Pass, u32)>);
+        let mut uses_copies = true;
         loop {
             match attempt.fetch(std::mem::take(&mut missing)).await {
                 Ok(()) => {}
@@ -118,9 +122,11 @@ impl Spanning {
             let Some((interrupt, running)) = Interrupt::new() else { return Ok(refusal(BUSY.to_owned())) };
             let (fetched, flag, at) = (attempt.fetched().clone(), interrupt.0.clone(), Arc::<AtomicUsize>::default());
             let (all, progress, seed) = (units.clone(), at.clone(), self.seed);
+            let copies = uses_copies.then(|| attempt.local_copies());
             let work = move || {
                 let _running = running;
-                pass(database, &fetched, &all[..count], (seed, flag), &progress)
+                let copy = |row: &[u8]| copies.as_ref().and_then(|copies| copies(row));
+                pass(database, (&fetched, &copy), &all[..count], (seed, flag), &progress)
             };
             let Ok(pass) = clock::timeout(self.limit, run_on(&self.threads, ThreadKind::Task, work)).await else {
                 // The slow unit gets its error when it is the first.
@@ -130,7 +136,11 @@ impl Spanning {
                     _ => continue,
                 }
             };
-            let mut pass = pass?;
+            let mut pass = match pass {
+                // Pages of different moments may not form a tree.
+                Err(_) if std::mem::take(&mut uses_copies) => continue,
+                pass => pass?,
+            };
             if pass.missing.is_empty() || (pass.complete.units > 0 && attempt.fetches() > PATIENCE) {
                 pass.replies.truncate(pass.complete.replies);
                 pass.writes.truncate(pass.complete.writes);
@@ -145,13 +155,14 @@ impl Spanning {
 /// Runs units until a limit is reached. `progress` is the position of the one that is running.
 fn pass(
     database: Database,
-    fetched: &Fetched,
+    (fetched, copy): (&Fetched, &impl Fn(&[u8]) -> Option<Bytes>),
     units: &[Unit],
     (seed, interrupt): (u64, Arc<AtomicBool>),
     progress: &AtomicUsize,
 ) -> Pass {
     let (mut draft, began, mut replies) = (Draft::new(fetched), Instant::now(), vec![VERSION]);
     let (mut ran, mut complete, has_only_guessed) = (0, Complete::default(), Cell::new(true));
+    let guessed = RefCell::new(BTreeMap::new());
     for unit in units {
         progress.store(ran, Ordering::Relaxed);
         let partition = unit.slot.and_then(|slot| fetched.partitions.get(&Slot(slot)));
@@ -164,13 +175,16 @@ fn pass(
             interrupt: Some(interrupt.clone()),
         };
         let guesses = Cell::new(0);
-        let get = |row: &Bytes| match draft.get(row) {
-            Some(value) => Ok(value),
-            None if pages::is_page(row) || guesses.replace(guesses.get() + 1) >= MAX_GUESSES => {
-                has_only_guessed.set(false);
-                Err(String::new())
+        let get = |row: &Bytes| {
+            if let Some(value) = draft.get(row) {
+                return Ok(value);
             }
-            None => Ok(None),
+            let guess = guessed.borrow_mut().entry(row.clone()).or_insert_with(|| copy(row)).clone();
+            if guess.is_none() && pages::is_page(row) || guesses.replace(guesses.get() + 1) >= MAX_GUESSES {
+                has_only_guessed.set(false);
+                return Err(String::new());
+            }
+            Ok(guess.filter(|value| !is_expired(Indexes::expiry_of(row, value), draft.now_ms())))
         };
         let executed = unit::execute(database, get, &environment, unit);
         let Executed { mut answer, writes, .. } = executed.unwrap_or_else(|| Executed::refusal(OVER_BUDGET));
@@ -186,6 +200,6 @@ fn pass(
             break;
         }
     }
-    let (missing, has_only_guessed) = (draft.missing.into_inner(), has_only_guessed.get());
-    Pass { replies, writes: draft.writes, ran, complete, missing, has_only_guessed }
+    let (missing, guessed) = (draft.missing.into_inner(), has_only_guessed.get().then(|| guessed.into_inner()));
+    Pass { replies, writes: draft.writes, ran, complete, missing, guessed }
 }

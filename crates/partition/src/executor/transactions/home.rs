@@ -44,8 +44,8 @@ impl Work {
             Work::Task(task) => task.run(attempt).await,
             Work::Redis(batch) => batch.run(attempt).await,
             Work::Tables(commit) => {
-                let writes = commit.run(attempt).await?;
-                Ok((super::step_reply(&writes.is_some())?, Vec::from_iter(writes)))
+                let (outcome, writes) = super::tables::commit(commit, attempt).await?;
+                Ok((super::step_reply(&outcome)?, Vec::from_iter(writes)))
             }
         }
     }

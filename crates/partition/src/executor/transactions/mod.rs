@@ -304,6 +304,7 @@ impl Run {
             Ok(Message::Stage { id, number, part, frees }) => self.stage(turn, job, (id, number), (&part, frees)),
             Ok(Message::Discard(id)) => {
                 self.discard(turn, id);
+                self.links().iter().for_each(|links| self.transactions.home.release_suspended(id, &**links));
                 turn.reads.push(Waiting { job, body: step_reply(&()) });
             }
             Ok(Message::Commit(commit)) => self.coordinate(job, Work::Tables(commit)),

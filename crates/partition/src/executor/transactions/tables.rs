@@ -1,6 +1,6 @@
 //! A partition's share of SQL's commits: it stores the parts of large ones, checks them, and writes them.
 
-use super::step_reply;
+use super::{Draft, step_reply};
 use crate::entry::RowWrite;
 use crate::executor::BoxedJob;
 use crate::executor::run::Run;
@@ -15,9 +15,9 @@ use keystead_base::planted::{Bug, planted};
 use keystead_base::types::table::{Action, Change, TableOp, appended_key};
 use keystead_base::types::{Command, Condition, MapDescriptor, MapId, Operation, StoredValue, Value};
 use keystead_index::IRREGULAR;
-use keystead_transactions::limits::STAGED_FOR;
-use keystead_transactions::tables::{Check, Part, Parts, Rows, Seen, Verdict, slot_in};
-use keystead_transactions::{Held, Named, Writes, decode, encode, stored};
+use keystead_transactions::limits::{MAX_RESERVED_BYTES, STAGED_FOR};
+use keystead_transactions::tables::{Check, Commit, Outcome, Part, Parts, Rows, Seen, Verdict, slot_in};
+use keystead_transactions::{Attempt, Held, Named, Writes, decode, encode, stored};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -33,6 +33,38 @@ pub(super) fn rebuild(replica: &ReplicaState) -> Result<Staged> {
 
 fn row_of(map: &MapDescriptor, key: &[u8]) -> Bytes {
     rows::map_row(slot_in(map, key), map.id, key)
+}
+
+/// Runs a commit at its home.
+pub(super) async fn commit(commit: &Commit, attempt: &mut Attempt) -> Result<(Outcome, Option<Writes>)> {
+    let was_reserved = attempt.resume(commit.id);
+    Ok(match commit.run(attempt).await? {
+        None if commit.reserves && !was_reserved => (reserve(commit, attempt).await.unwrap_or(Outcome::Conflict), None),
+        None => (Outcome::Conflict, None),
+        writes => (Outcome::Committed, writes),
+    })
+}
+
+/// Reads the keys of a commit that has lost a race, and keeps them locked unless their entries are too large.
+async fn reserve(commit: &Commit, attempt: &mut Attempt) -> Option<Outcome> {
+    let mut keys = Vec::new();
+    for (_, share) in &commit.shares {
+        let Parts::Inline(part) = &share.parts else { return None };
+        for Rows { map: Named(map), changes, .. } in part {
+            keys.extend(changes.iter().map(|change| (change.key.clone(), row_of(map, &change.key))));
+        }
+    }
+    attempt.fetch(keys.iter().map(|(_, row)| row.clone()).collect::<Vec<_>>()).await.ok()?;
+    let (draft, mut entries, mut bytes) = (Draft::new(attempt.fetched()), Vec::new(), 0);
+    for (key, row) in keys {
+        let entry = draft.entry(&row).ok()?;
+        bytes += key.len() + entry.as_ref().map_or(0, |entry| entry.value.data.len());
+        entries.push((key, entry));
+    }
+    (bytes <= MAX_RESERVED_BYTES).then(|| {
+        attempt.suspend(commit.id);
+        Outcome::Reserved(entries)
+    })
 }
 
 impl Run {

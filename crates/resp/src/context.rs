@@ -52,6 +52,10 @@ pub trait Rows {
     fn spans_slots(&self) -> bool {
         false
     }
+
+    /// Notes that the unit shows or stores [`Environment::now_ms`], other than in a key's expiry or a stream's id.
+    #[doc(hidden)]
+    fn note_time_read(&self) {}
 }
 
 /// What a unit needs besides rows.
@@ -168,6 +172,11 @@ impl<'a> Context<'a> {
     /// Whether keys of other slots can be used.
     pub(crate) fn spans_slots(&self) -> bool {
         self.rows.spans_slots()
+    }
+
+    /// See [`Rows::note_time_read`].
+    pub(crate) fn note_time_read(&self) {
+        self.rows.note_time_read();
     }
 
     pub(crate) fn spent(&self) -> usize {

@@ -80,6 +80,9 @@ impl<'a> Tree<'a> {
         let Header { kind, length, bytes, id, pages, root } = entry.header().ok_or(DAMAGED)?;
         let root = Node::decode(root).ok_or(DAMAGED)?;
         let further = if kind == Kind::Hash { root.count().saturating_sub(length) } else { 0 };
+        if further > 0 {
+            context.note_time_read();
+        }
         Ok(Tree {
             expires_ms: entry.expires_ms,
             exists: true,

@@ -49,6 +49,12 @@ impl Unit {
         }
     }
 
+    /// Whether it is one script or function.
+    #[doc(hidden)]
+    pub fn is_script(&self) -> bool {
+        matches!(&self.work, Work::Command(args) if table::find(Origin::split(args).1).is_ok_and(table::Spec::is_script))
+    }
+
     /// The keys that it names.
     pub fn keys(&self) -> Vec<Bytes> {
         let of = |args: &[Bytes]| -> Vec<Bytes> {

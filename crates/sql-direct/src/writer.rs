@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// In each round of a contended row, some session wins.
 const MAX_ROUNDS: usize = 2_000;
-/// A statement that is too large to reserve its rows may keep losing to smaller ones.
+/// A statement that is too large or too slow for a reservation may keep losing to smaller ones.
 const MAX_CONTENDED_MS: u64 = 15_000;
 /// The entries that are read before they are charged to the statement.
 const READ_KEYS: usize = 256;
@@ -111,7 +111,7 @@ impl Writer {
             for round in 0..MAX_ROUNDS {
                 if self.edit.is_done() {
                     return Ok(self.edit.take_results());
-                } else if round > 0 && self.edit.is_whole && reserved.is_none() {
+                } else if round > 0 && self.edit.is_whole {
                     let now_ms = self.gate.open(Need::Session)?.clock_ms();
                     if now_ms > *until_ms.get_or_insert(now_ms + MAX_CONTENDED_MS) {
                         break;

@@ -55,6 +55,8 @@ pub struct Attempt {
     fetched: Arc<Fetched>,
     bytes: usize,
     fetches: u32,
+    /// Whether its fetches also get the rows that are likely to be needed next.
+    pub wants_ahead: bool,
     /// While it reads without locks: the checks for the replies so far.
     unlocked: Option<Vec<Step>>,
     /// How often it has given up locks.
@@ -113,6 +115,7 @@ impl Attempt {
             fetched,
             bytes: 0,
             fetches: 0,
+            wants_ahead: true,
             unlocked: None,
             restarts: 0,
         }
@@ -249,7 +252,8 @@ impl Attempt {
                     self.claims.entry(claim.id.number).or_insert((partition, claim)).1.id
                 }
             };
-            let (maps, fetches, time) = (Named(self.maps.clone()), self.fetches, self.fetched.time);
+            let (maps, fetches, time) =
+                (Named(self.maps.clone()), self.wants_ahead.then_some(self.fetches), self.fetched.time);
             let lock = Message::Lock(Lock { claim, rows, maps, waits, fetches, time });
             calls.push(self.links.call(lock.to(slots[0]), LOCK_WAIT));
             sent.push((partition, claim.number, slots));
@@ -268,7 +272,8 @@ impl Attempt {
         let (mut calls, mut sent) = (Vec::new(), Vec::new());
         for Request { partition, rows, .. } in requests {
             let (slots, claim) = (slots_of(&rows), ClaimId { home: self.slot, run: self.home.run, number: 0 });
-            let (maps, fetches, time) = (Named(self.maps.clone()), self.fetches, self.fetched.time);
+            let (maps, fetches, time) =
+                (Named(self.maps.clone()), self.wants_ahead.then_some(self.fetches), self.fetched.time);
             let read = Message::Read(Lock { claim, rows, maps, waits: true, fetches, time });
             calls.push(self.links.call(read.to(slots[0]), LOCK_WAIT));
             sent.push((partition, slots));

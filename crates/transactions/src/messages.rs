@@ -138,8 +138,8 @@ pub struct Lock {
     pub maps: Named<Vec<MapDescriptor>>,
     /// Whether it waits for slots that are taken.
     pub waits: bool,
-    /// How often the attempt has fetched before. The more often, the more rows are sent ahead.
-    pub fetches: u32,
+    /// How often the attempt has fetched before. The more often, the more rows are sent ahead; without it, none.
+    pub fetches: Option<u32>,
     /// The attempt's time.
     pub time: HybridTime,
 }

@@ -33,6 +33,7 @@ fn for_fields(
 
 /// The milliseconds of a command's unit, and the time from which it counts.
 fn scale_and_base(cx: &Context, name: &str) -> (u64, u64) {
+    cx.note_time_read();
     let is_absolute = name.ends_with("at") || name.ends_with("time");
     (if name.starts_with("hp") { 1 } else { 1000 }, if is_absolute { 0 } else { cx.now_ms })
 }

@@ -47,6 +47,7 @@ pub(crate) fn ttl(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         None => Reply::Int(-2),
         Some(0) => Reply::Int(-1),
         Some(at) => {
+            cx.note_time_read();
             let ms = if word(&args[0]).ends_with("ttl") { at.saturating_sub(cx.now_ms) } else { at };
             if letter(args, 0) == b'p' { ms } else { (ms + 500) / 1000 }.into()
         }

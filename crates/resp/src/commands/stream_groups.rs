@@ -75,6 +75,7 @@ impl Group {
 
     /// Creates a consumer if necessary, and notes the time.
     pub(super) fn touch(&self, cx: &Context, stream: &mut Tree, consumer: &[u8], is_active: bool) -> Result<()> {
+        cx.note_time_read();
         let key = self.consumer_key(consumer);
         let active_ms = if is_active { cx.now_ms } else { stream.get(&key)?.map_or(0, |old| consumer_times(&old).1) };
         if stream.put(key, [cx.now_ms.to_be_bytes(), active_ms.to_be_bytes()].concat())?.is_none() {

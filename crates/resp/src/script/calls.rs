@@ -81,7 +81,10 @@ impl Run<'_> {
         match (spec.name, &args[1..]) {
             ("ping", []) => Ok(Reply::status("PONG")),
             ("ping" | "echo", [text]) => Ok(Reply::Bulk(text.clone())),
-            ("time", _) => Ok(Reply::bulks([now_ms / 1000, now_ms % 1000 * 1000].map(|number| number.to_string()))),
+            ("time", _) => {
+                self.cx.note_time_read();
+                Ok(Reply::bulks([now_ms / 1000, now_ms % 1000 * 1000].map(|number| number.to_string())))
+            }
             ("select", [number]) if database(number)? == self.cx.database() => Ok(OK),
             ("select", _) => Err(OTHER_DATABASE),
             // No follower has the script's writes yet.

@@ -79,6 +79,10 @@ pub(super) struct Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
+        if !self.is_strict && self.has_writes() {
+            // 0.1.1 wrote them at once, so its programs may never commit.
+            tracing::warn!("a SQL block has ended without COMMIT, so its inserts are not written");
+        }
         self.total.fetch_sub(self.bytes, Relaxed);
     }
 }

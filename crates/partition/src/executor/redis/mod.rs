@@ -9,11 +9,13 @@
 //! there, or if the unit is its first, it waits or becomes a [transaction](spanning).
 
 mod ahead;
+mod guesses;
 mod pages;
 mod spanning;
 mod unit;
 
 pub(super) use ahead::{HotPages, rows_ahead};
+pub(super) use guesses::Recent;
 pub(super) use pages::{Collections, ORPHANS, PAGE_TABLE, weight_of};
 pub(super) use spanning::Spanning;
 pub use unit::error_text;
@@ -125,7 +127,8 @@ impl Run {
             Ok(None) => {
                 let (threads, limit, seed) =
                     (self.replica.threads.clone(), self.config.task_deadline, self.random.next_u64());
-                let work = Work::Redis(Spanning { map: map.into_owned(), units: units.into(), threads, limit, seed });
+                let (map, units, recent) = (map.into_owned(), units.into(), self.transactions.recent_scripts.clone());
+                let work = Work::Redis(Spanning { map, units, recent, threads, limit, seed });
                 self.coordinate(job, work);
             }
             Err(ended) => {

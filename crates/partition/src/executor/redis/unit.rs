@@ -8,7 +8,7 @@ use keystead_base::types::{MapDescriptor, MapId, Slot, StoredValue, redis};
 use keystead_resp::unit::{Answer, Unit};
 use keystead_resp::{Entry, Environment, Rows};
 use keystead_transactions::{Appended, Writes};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -62,6 +62,7 @@ struct DatabaseRows<F> {
     get: F,
     /// The slots of the collections with pages whose entries have been read.
     slots: RefCell<BTreeMap<u64, Slot>>,
+    reads_time: Cell<bool>,
 }
 
 impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> DatabaseRows<F> {
@@ -91,12 +92,21 @@ impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> Rows for DatabaseRows<F> {
     fn spans_slots(&self) -> bool {
         true
     }
+
+    fn note_time_read(&self) {
+        self.reads_time.set(true);
+    }
 }
 
 /// The keys of the map `redis`, for a caller that stays within the view's partition.
 pub(crate) fn stored_rows(view: &View, map: MapId) -> impl Rows {
     let get = |row: &Bytes| view.get(row).map_err(|error| error_text(&error));
-    DatabaseRows { database: Database { map, has_tables: true }, get, slots: RefCell::default() }
+    DatabaseRows {
+        database: Database { map, has_tables: true },
+        get,
+        slots: RefCell::default(),
+        reads_time: Cell::default(),
+    }
 }
 
 /// The result of a unit.
@@ -106,6 +116,8 @@ pub(super) struct Executed {
     /// How much of its budget it used.
     pub(super) spent: usize,
     pub(super) writes: Writes,
+    /// See [`Rows::note_time_read`].
+    pub(super) reads_time: bool,
 }
 
 impl Executed {
@@ -121,7 +133,7 @@ pub(super) fn execute(
     environment: &Environment,
     unit: &Unit,
 ) -> Option<Executed> {
-    let rows = DatabaseRows { database, get, slots: RefCell::default() };
+    let rows = DatabaseRows { database, get, slots: RefCell::default(), reads_time: Cell::default() };
     let (outcome, appended) = keystead_resp::execute_noting(&rows, environment, unit)?;
     let mut writes = Writes::default();
     for (key, entry) in outcome.writes.entries {
@@ -137,7 +149,7 @@ pub(super) fn execute(
         id: each.id,
         fields: each.fields,
     }));
-    Some(Executed { answer: outcome.answer, spent: outcome.spent, writes })
+    Some(Executed { answer: outcome.answer, spent: outcome.spent, writes, reads_time: rows.reads_time.get() })
 }
 
 /// Stops a unit's thread when nothing waits for it any longer. Whichever side sets the flag first, the other learns of

@@ -19,7 +19,7 @@ const MAX_COPIED_BYTES: usize = 1 << 20;
 
 pub(in crate::executor) struct Draft<'a> {
     fetched: &'a Fetched,
-    written: BTreeMap<Bytes, Option<Bytes>>,
+    pub written: BTreeMap<Bytes, Option<Bytes>>,
     /// By how many entries and bytes each map has grown in each partition.
     grown: BTreeMap<(Slot, MapId), (i64, i64)>,
     /// The rows that were needed and are not fetched. With any, the results are only a guess.

@@ -13,6 +13,7 @@ mod written;
 
 pub(super) use draft::Draft;
 pub(super) use home::Work;
+pub(super) use task::guard;
 
 use super::port::{Commit, Waiter};
 use super::run::{Ended, Run, Waiting};
@@ -52,6 +53,7 @@ pub(super) struct Transactions {
     snapshots: snapshots::Snapshots,
     staged: tables::Staged,
     hot_pages: super::redis::HotPages,
+    pub(super) recent_scripts: Arc<super::redis::Recent>,
     /// The sessions and numbers of the waiting writes.
     waiting_stamps: BTreeSet<(SessionId, u64)>,
     /// Whether a pipeline's commit waits. It needs a batch of its own.
@@ -103,6 +105,7 @@ impl Transactions {
             written: Default::default(),
             marks: Default::default(),
             hot_pages: Default::default(),
+            recent_scripts: Arc::default(),
             snapshots: Default::default(),
             staged: tables::rebuild(replica)?,
             waiting_stamps: BTreeSet::new(),

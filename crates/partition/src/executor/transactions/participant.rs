@@ -141,13 +141,10 @@ impl Run {
                 .for_each(|(row, _)| self.note_read(map, row));
         }
         lock.rows.iter().for_each(|row| self.transactions.hot_pages.note(row));
-        let ahead = rows_ahead(
-            (&self.view, &self.transactions.hot_pages),
-            &found,
-            lock.fetches,
-            REPLY_BYTES.saturating_sub(bytes),
-        )?;
-        found.extend(ahead);
+        if let Some(fetches) = lock.fetches {
+            let room = REPLY_BYTES.saturating_sub(bytes);
+            found.extend(rows_ahead((&self.view, &self.transactions.hot_pages), &found, fetches, room)?);
+        }
         Ok(found)
     }
 

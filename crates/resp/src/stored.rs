@@ -5,6 +5,7 @@
 
 use crate::commands::members::key_of;
 use bytes::{Buf, BufMut, Bytes};
+use std::cmp::Ordering;
 
 /// The schema number that marks an entry as a collection.
 pub const COLLECTION_SCHEMA: u32 = 0xFFFF_FF01;
@@ -189,6 +190,44 @@ impl Node {
             Node::Branch(children) => children.iter().map(|child| child.count).sum(),
         }
     }
+}
+
+/// Where the search for a key ends in a page.
+pub(crate) enum Sought {
+    /// In a leaf, with the key's value.
+    Value(Option<Bytes>),
+    /// At this child of a branch.
+    Below(u64),
+}
+
+/// Searches an encoded page, which is faster than decoding it. Also returns the number of items before that place.
+pub(crate) fn seek_in(mut page: Bytes, key: &[u8]) -> Option<(u64, Sought)> {
+    let skip = |page: &mut Bytes| {
+        let length = usize::try_from(take_varint(page)?).ok()?;
+        let order = page.get(..length)?.cmp(key);
+        page.advance(length);
+        Some(order)
+    };
+    let (kind, mut rank) = (page.try_get_u8().ok()? & !EXPIRING, 0_u64);
+    if kind == 1 {
+        skip(&mut page)?;
+        loop {
+            let (count, child) = (take_varint(&mut page)?, take_varint(&mut page)?);
+            if page.is_empty() || skip(&mut page)?.is_gt() {
+                return Some((rank, Sought::Below(child)));
+            }
+            rank = rank.checked_add(count)?;
+        }
+    }
+    while kind == 0 && !page.is_empty() {
+        match skip(&mut page)? {
+            Ordering::Less => _ = skip(&mut page)?,
+            Ordering::Equal => return Some((rank, Sought::Value(Some(take_bytes(&mut page)?)))),
+            Ordering::Greater => break,
+        }
+        rank += 1;
+    }
+    (kind == 0).then_some((rank, Sought::Value(None)))
 }
 
 /// Appends a number in LEB128.

@@ -6,7 +6,7 @@
 use crate::args::{DAMAGED, REPLY_TOO_LARGE, Result, WRONG_TYPE, ensure};
 use crate::context::{Context, Entry};
 use crate::limits::MAX_UNIT_BYTES;
-use crate::stored::{Child, EXPIRING, Header, Item, Kind, Node};
+use crate::stored::{Child, EXPIRING, Header, Item, Kind, Node, Sought, seek_in};
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -49,6 +49,20 @@ fn size(item: &Item) -> usize {
 /// The child that holds a key.
 fn child_of(children: &[Child], key: &[u8]) -> usize {
     children[1..].partition_point(|child| child.from[..] <= *key)
+}
+
+/// As [`seek_in`].
+fn seek_decoded(node: &Node, key: &[u8]) -> (u64, Sought) {
+    match node {
+        Node::Leaf(items) => {
+            let at = items.partition_point(|item| item.0[..] < *key);
+            (at as u64, Sought::Value(items.get(at).filter(|item| item.0 == key).map(|item| item.1.clone())))
+        }
+        Node::Branch(children) => {
+            let at = child_of(children, key);
+            (children[..at].iter().map(|child| child.count).sum(), Sought::Below(children[at].page))
+        }
+    }
 }
 
 /// The part of `range` that lies in `start..start + count`, relative to `start`.
@@ -126,20 +140,17 @@ impl<'a> Tree<'a> {
 
     /// The number of smaller keys, and the key's value.
     pub(crate) fn seek(&self, key: &[u8]) -> Result<(u64, Option<Bytes>)> {
-        let (mut node, mut rank) = (Cow::Borrowed(&self.root), 0);
+        let (mut rank, mut sought) = seek_decoded(&self.root, key);
         for _ in 0..MAX_HEIGHT {
-            match &*node {
-                Node::Leaf(items) => {
-                    let at = items.partition_point(|item| item.0[..] < *key);
-                    let value = items.get(at).filter(|item| item.0 == key).map(|item| item.1.clone());
-                    return Ok((rank + at as u64, value));
-                }
-                Node::Branch(children) => {
-                    let at = child_of(children, key);
-                    rank += children[..at].iter().map(|child| child.count).sum::<u64>();
-                    node = self.read(children[at].page)?;
-                }
-            }
+            let page = match sought {
+                Sought::Value(value) => return Ok((rank, value)),
+                Sought::Below(page) => page,
+            };
+            let (before, next) = match self.changed.contains_key(&page) {
+                true => seek_decoded(&*self.read(page)?, key),
+                false => seek_in(self.context.page(self.id, page)?, key).ok_or(DAMAGED)?,
+            };
+            (rank, sought) = (rank + before, next);
         }
         Err(DAMAGED)
     }

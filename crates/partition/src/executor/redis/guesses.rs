@@ -7,7 +7,7 @@ use crate::state::indexes::Indexes;
 use bytes::Bytes;
 use keystead_base::types::StoredValue;
 use keystead_transactions::Fetched;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 /// After a wrong guess without locks, so many batches lock their declared keys first.
@@ -19,7 +19,7 @@ const MAX_RECENT_BYTES: usize = 1 << 20;
 const MAX_LAG_MS: u64 = 250;
 
 /// Rows with their values; `None` for one that does not exist.
-pub(super) type Rows = BTreeMap<Bytes, Option<Bytes>>;
+pub(super) type Rows = HashMap<Bytes, Option<Bytes>>;
 
 /// What a home remembers of its batches of scripts.
 #[derive(Default)]

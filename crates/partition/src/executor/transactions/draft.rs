@@ -10,7 +10,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{MapId, Slot, StoredValue};
 use keystead_transactions::{Fetched, Room, Writes, stored};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The revision of an entry that the draft has written. It equals none that a client has read.
 const UNCOMMITTED: u64 = u64::MAX >> 1;
@@ -19,7 +19,7 @@ const MAX_COPIED_BYTES: usize = 1 << 20;
 
 pub(in crate::executor) struct Draft<'a> {
     fetched: &'a Fetched,
-    pub written: BTreeMap<Bytes, Option<Bytes>>,
+    pub written: HashMap<Bytes, Option<Bytes>>,
     /// By how many entries and bytes each map has grown in each partition.
     grown: BTreeMap<(Slot, MapId), (i64, i64)>,
     /// The rows that were needed and are not fetched. With any, the results are only a guess.

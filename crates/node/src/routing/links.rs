@@ -1,6 +1,6 @@
 //! Carries the steps of transactions from a partition's executor to the leaders of other partitions.
 
-use super::router::Router;
+use super::router::{Router, removal_as_shutdown};
 use crate::control::meta_store::MetaStore;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -64,7 +64,8 @@ impl Links for RouterLinks {
             if is_repeated && step.slot.0.is_multiple_of(3) {
                 clock::sleep(REPEATED_AFTER).await;
             }
-            match router.ok_or_else(stopping)?.execute(Command::new(Operation::Step(step), within), 0).await?.body {
+            let reply = router.ok_or_else(stopping)?.execute(Command::new(Operation::Step(step), within), 0).await;
+            match reply.map_err(removal_as_shutdown)?.body {
                 ReplyBody::Task(reply) => Ok(reply.data),
                 _ => Err(Error::internal("a transaction's step has a reply of another kind")),
             }

@@ -53,7 +53,7 @@ struct Sources {
 
 /// How a run has ended.
 enum Ran {
-    Ended(Result<Pass>),
+    Ended(Result<Box<Pass>>),
     /// The unit at this position has exceeded the time limit; with whether the run has used a copy.
     TooLong(usize, bool),
     Busy,
@@ -124,7 +124,7 @@ impl Spanning {
         if is_early && let Ran::Ended(Ok(pass)) = self.run_pass(attempt, count, sources, 2 * BATCH_TIME).await {
             missing.retain(|_| pass.guesses.has_gap || pass.missing.is_empty());
             missing.extend(pass.missing.iter().cloned());
-            guessed = Some((pass, attempt.restarts()));
+            guessed = Some((*pass, attempt.restarts()));
         }
         loop {
             attempt.wants_ahead = guessed.as_ref().is_none_or(|(pass, _)| pass.guesses.has_gap);
@@ -163,7 +163,7 @@ impl Spanning {
                     count = at;
                     continue;
                 }
-                Ran::Ended(pass) => pass?,
+                Ran::Ended(pass) => *pass?,
             };
             if pass.missing.is_empty() || (pass.complete.units > 0 && attempt.fetches() > PATIENCE) {
                 pass.replies.truncate(pass.complete.replies);
@@ -193,7 +193,7 @@ impl Spanning {
             pass(database, (&fetched, &guess), &units[..count], (seed, flag), &progress)
         };
         match clock::timeout(limit, run_on(&self.threads, ThreadKind::Task, work)).await {
-            Ok(ended) => Ran::Ended(ended),
+            Ok(ended) => Ran::Ended(ended.map(Box::new)),
             Err(_) => Ran::TooLong(at.load(Ordering::Relaxed), has_copied.load(Ordering::Relaxed)),
         }
     }

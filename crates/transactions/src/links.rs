@@ -115,3 +115,47 @@ pub async fn ask(links: Arc<dyn Links>, claim: ClaimId, slot: Slot) {
         clock::sleep(ASK_AFTER).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keystead_base::error::{Code, Error};
+
+    /// Refuses the version with this code, so many times.
+    struct Refusing(Code, AtomicU64, Stats);
+
+    impl Links for Refusing {
+        fn partition_of(&self, _: Slot) -> Slot {
+            Slot(0)
+        }
+        fn partitions(&self) -> Vec<Slot> {
+            vec![Slot(0)]
+        }
+        fn call(&self, _: Step, _: Duration) -> BoxFuture<'static, Result<Bytes>> {
+            Box::pin(std::future::pending())
+        }
+        fn local_copy(&self, _: &[u8]) -> Option<Bytes> {
+            None
+        }
+        fn require_version(&self) -> BoxFuture<'static, Result<()>> {
+            let is_refused =
+                self.1.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+            Box::pin(std::future::ready(if is_refused { Err(Error::new(self.0, "refused")) } else { Ok(()) }))
+        }
+        fn stats(&self) -> &Stats {
+            &self.2
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_has_just_started_is_awaited_but_not_an_older_one() {
+        for (code, refusals, expected) in [
+            (Code::NotReady, 3, Ok(())),
+            (Code::NotReady, u64::MAX, Err(Code::NotReady)),
+            (Code::ProtocolMismatch, 1, Err(Code::ProtocolMismatch)),
+        ] {
+            let links = Refusing(code, refusals.into(), Stats::default());
+            assert_eq!(await_version(&links).await.map_err(|error| error.code), expected);
+        }
+    }
+}

@@ -69,6 +69,9 @@ impl MapDirectory for Nothing {
     fn partitions(&self) -> u32 {
         1
     }
+    fn slots_of(&self, _: GroupId) -> Option<std::ops::RangeInclusive<u16>> {
+        Some(0..=16_383)
+    }
 }
 
 #[async_trait::async_trait]

@@ -46,6 +46,19 @@ def own_writes_are_seen_only_by_their_session() -> None:
     same(rows(two, "SELECT * FROM log"), [("a",), ("b",)])
 
 
+def an_index_finds_own_rows_as_they_change() -> None:
+    one.execute("BEGIN")
+    for statement, expected in [
+        ("INSERT INTO accounts VALUES (100, 'a', 1)", [100]),
+        ("UPDATE accounts SET owner = 'a' WHERE id = 1; SAVEPOINT s", [1, 100]),
+        ("UPDATE accounts SET owner = 'b' WHERE owner = 'a'; INSERT INTO accounts VALUES (101, 'a', 1)", [101]),
+        ("ROLLBACK TO s; INSERT INTO accounts VALUES (102, 'a', 1)", [1, 100, 102]),
+    ]:
+        one.execute(statement)
+        same([row[0] for row in rows(one, "SELECT id FROM accounts WHERE owner = 'a' ORDER BY id")], expected)
+    one.execute("ROLLBACK")
+
+
 def rollbacks_undo_rows_and_an_error_aborts_the_block() -> None:
     one.execute(
         "BEGIN; DELETE FROM accounts WHERE id = 0; SAVEPOINT a; TRUNCATE accounts; INSERT INTO log VALUES ('x')"
@@ -197,10 +210,30 @@ def the_blocks_of_0_1_1_are_still_accepted() -> None:
     same(len(notices), 1)
 
 
+def a_cancelled_commit_does_not_pass_for_a_rollback() -> None:
+    one.execute("CREATE TABLE wide (id INT PRIMARY KEY, body TEXT)")
+    with ThreadPoolExecutor(1) as pool:
+        for first in range(0, 4000, 200):
+            one.execute("BEGIN")
+            with one.cursor().copy("COPY wide FROM STDIN") as data:
+                for number in range(first, first + 200):
+                    data.write_row((number, "x" * 8000))
+            commit = pool.submit(state, one.execute, "COMMIT")
+            while not commit.done():
+                one.cancel()
+            if commit.result() == "40003":
+                return
+            written = rows(two, f"SELECT count(*) FROM wide WHERE id >= {first}")[0][0]
+            assert (commit.result(), written) in [(None, 200), ("57014", 0)], (commit.result(), written)
+            one.execute("ROLLBACK")
+    raise AssertionError("no commit was cancelled on its way")
+
+
 db.execute("CREATE TABLE accounts (id INT PRIMARY KEY, owner TEXT, balance INT); CREATE INDEX ON accounts (owner)")
 db.execute("CREATE TABLE log (line TEXT)")
 for check in [
     own_writes_are_seen_only_by_their_session,
+    an_index_finds_own_rows_as_they_change,
     rollbacks_undo_rows_and_an_error_aborts_the_block,
     what_was_read_must_not_change,
     only_a_snapshot_keeps_its_moment,
@@ -209,6 +242,7 @@ for check in [
     a_transaction_can_be_larger_than_a_log_entry,
     definitions_take_effect_at_once,
     the_blocks_of_0_1_1_are_still_accepted,
+    a_cancelled_commit_does_not_pass_for_a_rollback,
 ]:
     db.execute("TRUNCATE accounts, log; INSERT INTO accounts VALUES " + ", ".join(map(str, ACCOUNTS)))
     check()

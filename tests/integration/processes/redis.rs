@@ -135,6 +135,32 @@ async fn peers_share_messages_scripts_waits_and_large_values() {
 }
 
 #[tokio::test]
+async fn the_consumers_of_a_group_take_turns_and_other_groups_do_not_wait() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(1, dir.path(), OPTIONS);
+    start(&mut peers).await;
+    let (mut redis, mut consumers) = (connect(&peers[0]), Vec::new());
+    ask(&mut redis, "xgroup create s g $ mkstream");
+    ask(&mut redis, "xgroup create s other $");
+    for (at, group) in ["g", "g", "g", "g", "g", "g", "other"].into_iter().enumerate() {
+        let mut consumer = connect(&peers[0]);
+        consumer
+            .send(&["xreadgroup", "group", group, "c", "count", "1", "block", "20000", "streams", "s", ">"])
+            .unwrap();
+        let blocked = format!("blocked_clients:{}", at + 1);
+        until("it is blocked", async || format!("{:?}", ask(&mut redis, "info clients")).contains(&blocked)).await;
+        consumers.push(consumer);
+    }
+    let got =
+        |consumer: &mut Connection| consumer.receive().unwrap().items()[0].items()[1].items()[0].items()[0].clone();
+    for (at, consumer) in consumers[..6].iter_mut().enumerate() {
+        let id = ask(&mut redis, &format!("xadd s 1-{at} a b"));
+        assert_eq!(got(consumer), id);
+    }
+    assert_eq!(got(&mut consumers[6]), Reply::bulk("1-0"));
+}
+
+#[tokio::test]
 async fn other_clients_see_and_overwrite_keys_and_pages_are_freed() {
     let dir = tempfile::tempdir().unwrap();
     let mut peers = peers(1, dir.path(), OPTIONS);

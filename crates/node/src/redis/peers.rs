@@ -62,7 +62,8 @@ type Description = (Option<(String, u16)>, Vec<u32>);
 /// The connections that are blocked on the same keys take turns, first come first served.
 type Turns = tokio::sync::Mutex<()>;
 
-type DatabaseKeys = (u8, Vec<Bytes>);
+/// A database, keys, and a consumer group.
+type Queue = (u8, Vec<Bytes>, Option<Bytes>);
 
 /// This peer's side of those exchanges.
 pub(crate) struct Peers {
@@ -77,7 +78,7 @@ pub(crate) struct Peers {
     listener: OnceLock<(String, u16)>,
     /// The other peers' listeners, as of the last topology.
     addresses: Mutex<BTreeMap<NodeId, String>>,
-    turns: Mutex<BTreeMap<DatabaseKeys, Weak<Turns>>>,
+    turns: Mutex<BTreeMap<Queue, Weak<Turns>>>,
 }
 
 impl Peers {
@@ -190,8 +191,8 @@ impl Peers {
     }
 
     /// The queue of the connections that are blocked on these keys.
-    pub(super) fn turns(&self, database: u8, keys: &[Bytes]) -> Arc<Turns> {
-        let keys = (database, keys.iter().map(|key| Bytes::copy_from_slice(key)).collect());
+    pub(super) fn turns(&self, database: u8, keys: &[Bytes], group: Option<&Bytes>) -> Arc<Turns> {
+        let keys = (database, keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(), group.cloned());
         let mut all = lock(&self.turns);
         all.get(&keys).and_then(Weak::upgrade).unwrap_or_else(|| {
             all.retain(|_, turns| turns.strong_count() > 0);

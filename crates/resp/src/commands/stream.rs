@@ -11,7 +11,7 @@ use std::ops::Range;
 pub(crate) const ENTRIES: &[u8] = b"e";
 const COUNTERS: &[u8] = b"m";
 /// Approximate trimming removes entries in blocks of this many, as Redis does by default.
-const TRIM_BLOCK: u64 = 100;
+pub(super) const TRIM_BLOCK: u64 = 100;
 
 /// An entry's id: milliseconds in the upper half, and a sequence number in the lower.
 pub(super) type Id = u128;

@@ -48,11 +48,12 @@ fn groups(stream: &Tree) -> Result<Vec<Group>> {
 }
 
 fn counters(extent: &Extent) -> Fields {
+    // There is no radix tree, but clients read these two as the number of blocks that `~` trims by.
+    let blocks = extent.length.div_ceil(super::stream::TRIM_BLOCK);
     vec![
         ("length", extent.length.into()),
-        // There is no radix tree, but clients expect these two.
-        ("radix-tree-keys", Reply::Int(0)),
-        ("radix-tree-nodes", Reply::Int(0)),
+        ("radix-tree-keys", blocks.into()),
+        ("radix-tree-nodes", (blocks + 1).into()),
         ("last-generated-id", id_reply(extent.counters.last)),
         ("max-deleted-entry-id", id_reply(extent.counters.max_deleted)),
         ("entries-added", extent.counters.added.into()),

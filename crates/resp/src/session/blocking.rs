@@ -1,7 +1,7 @@
 //! Blocking commands: the connection repeats one whenever its keys change, until it has a result or its time is up.
 
 use super::{Host, Role, Session, decoded};
-use crate::args::{CROSS_SLOT, Result, WRONG_TYPE, fail};
+use crate::args::{CROSS_SLOT, Result, WRONG_TYPE, fail, word};
 use crate::reply::Reply;
 use crate::table::Spec;
 use crate::unit::{Answer, Effect, Unit, Work};
@@ -32,6 +32,22 @@ fn is_move(spec: &Spec) -> bool {
     matches!(spec.name, "blmove" | "brpoplpush")
 }
 
+/// The last `GROUP` among the options of an `XREADGROUP`.
+fn group_of(args: &[Bytes]) -> Option<&Bytes> {
+    let (mut at, mut group) = (1, None);
+    loop {
+        at += match word(args.get(at)?).as_str() {
+            "streams" => return group,
+            "group" => {
+                group = args.get(at + 1);
+                3
+            }
+            "count" | "block" => 2,
+            _ => 1,
+        };
+    }
+}
+
 fn is_wrong_type(answer: &Answer) -> bool {
     answer.reply.starts_with(b"-") && decoded(&answer.reply) == Err(WRONG_TYPE)
 }
@@ -52,8 +68,9 @@ impl<H: Host> Session<H> {
         };
         let mut seen = before.unwrap_or(Seen::Partition(revision));
         let deadline_ms = (timeout_ms > 0).then(|| began_ms.saturating_add(timeout_ms));
-        // Every reader of a stream may want the same entry, so readers do not queue.
+        // Every reader of a stream may want the same entry, so readers queue only within a group.
         let queues = !spec.name.starts_with('x');
+        group_of(&retry).filter(|_| spec.name == "xreadgroup").into_iter().for_each(|it| self.host.wait_in_group(it));
         let role = if spec.writes() { Role::Write } else { Role::Read };
         // A move is not woken by its target, and takes turns with all who pop from its source.
         let awaited = &target.keys[..if is_move(spec) { 1 } else { target.keys.len() }];

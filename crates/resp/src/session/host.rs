@@ -103,6 +103,10 @@ pub trait Host: Send {
         async { false }
     }
 
+    /// Has the waits take turns with those of this consumer group, until [`Host::stop_waiting`].
+    #[doc(hidden)]
+    fn wait_in_group(&mut self, _group: &Bytes) {}
+
     /// Makes the later calls use a database. One other than 0 needs a host that [spans slots](Host::spans_slots).
     #[doc(hidden)]
     fn select(&mut self, database: u8) -> impl Future<Output = Result<(), String>> + Send {

@@ -308,7 +308,7 @@ fn a_streams_full_description_lists_entries_groups_and_consumers() {
     client.text("xadd s 1-1 a 1\nxadd s 2-1 b 2\nxgroup create s g 0\nxreadgroup group g ann streams s >");
     let full = client.text("xinfo stream s full count 1");
     let plain = full.split(' ').filter(|word| !word.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ");
-    let expected = "length :2 radix-tree-keys :0 radix-tree-nodes :0 last-generated-id 2-1 max-deleted-entry-id 0-0 \
+    let expected = "length :2 radix-tree-keys :1 radix-tree-nodes :2 last-generated-id 2-1 max-deleted-entry-id 0-0 \
                     entries-added :2 recorded-first-entry-id 1-1 entries 1-1 a 1 groups name g last-delivered-id 2-1 \
                     entries-read :2 lag :0 pel-count :2 pending 1-1 ann :NOW :1 consumers name ann seen-time :NOW \
                     active-time :NOW pel-count :2 pending 1-1 :NOW :1";

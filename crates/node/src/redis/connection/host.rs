@@ -44,14 +44,11 @@ impl Connection {
         let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
         let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
         let (database, must_exist) = (self.database, !queues && role == Role::Write);
+        let group = self.group.as_ref();
         let changed = async {
-            if queues && turn.is_none() {
-                *turn = Some(
-                    peers
-                        .turns(database, &Vec::from_iter(slots.iter().flat_map(|each| each.0.clone())))
-                        .lock_owned()
-                        .await,
-                );
+            if (queues || group.is_some()) && turn.is_none() {
+                let keys = Vec::from_iter(slots.iter().flat_map(|each| each.0.clone()));
+                *turn = Some(peers.turns(database, &keys, group).lock_owned().await);
             }
             FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| {
                 peers.wait(Wait { database, keys: keys.clone(), revision: *revision, must_exist })
@@ -245,8 +242,12 @@ impl Host for Connection {
         self.wait_in_slots(&slots, deadline_ms, queues, role).await
     }
 
+    fn wait_in_group(&mut self, group: &Bytes) {
+        self.group = Some(Bytes::copy_from_slice(group));
+    }
+
     fn stop_waiting(&mut self) {
-        self.turn = None;
+        (self.turn, self.group) = (None, None);
     }
 
     async fn scan(&mut self, (slot, after): Position, count: usize) -> Result<KeyPage, String> {

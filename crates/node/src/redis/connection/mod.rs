@@ -98,6 +98,8 @@ struct Connection {
     round: Arc<Round>,
     database: u8,
     turn: Option<OwnedMutexGuard<()>>,
+    /// The consumer group in which it is blocked.
+    group: Option<bytes::Bytes>,
     /// Replies were lost, so nothing more may be sent.
     is_broken: bool,
 }
@@ -148,6 +150,7 @@ pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: Cancell
             round,
             database: 0,
             turn: None,
+            group: None,
             is_broken: false,
         };
         let session = Session::new(host, from, inbox);

@@ -161,6 +161,45 @@ async fn the_consumers_of_a_group_take_turns_and_other_groups_do_not_wait() {
 }
 
 #[tokio::test]
+async fn the_oldest_waiter_is_served_whatever_else_it_waits_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(1, dir.path(), OPTIONS);
+    start(&mut peers).await;
+    let (mut redis, mut waiters) = (connect(&peers[0]), Vec::new());
+    // Pairs of them wait for the same keys.
+    let pops = (0..8).map(|at| format!("blpop {{q}}{} q 20", at / 2));
+    for (at, line) in pops.chain(["blpop z 20".to_owned(), "bzpopmin z 20".to_owned()]).enumerate() {
+        let mut waiter = connect(&peers[0]);
+        waiter.send(&Vec::from_iter(line.split(' '))).unwrap();
+        let blocked = format!("blocked_clients:{}", at + 1);
+        until("it is blocked", async || format!("{:?}", ask(&mut redis, "info clients")).contains(&blocked)).await;
+        waiters.push(waiter);
+    }
+    ask(&mut redis, "zadd z 1 m");
+    assert_eq!(waiters[9].receive().unwrap(), Reply::bulks(["z", "m", "1"]));
+    ask(&mut redis, "rpush q 0 1 2 3 4 5 6 7");
+    for (at, waiter) in waiters[..8].iter_mut().enumerate() {
+        assert_eq!(waiter.receive().unwrap(), Reply::bulks(["q".to_owned(), at.to_string()]));
+    }
+}
+
+#[tokio::test]
+async fn a_bit_that_stays_as_it_is_counts_as_no_change() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(1, dir.path(), OPTIONS);
+    start(&mut peers).await;
+    let mut redis = connect(&peers[0]);
+    let mut changes_after = |line| {
+        ask(&mut redis, line);
+        let info = String::from_utf8(ask(&mut redis, "info persistence").bytes().unwrap().to_vec()).unwrap();
+        info.lines().find_map(|line| line.strip_prefix("rdb_changes_since_last_save:")?.parse::<u64>().ok()).unwrap()
+    };
+    let first = changes_after("setbit b 0 0");
+    let later = ["setbit b 7 0", "bitfield b set u4 0 0", "setbit b 8 0", "bitfield b set u4 0 1"].map(changes_after);
+    assert_eq!(later.map(|changes| changes - first), [0, 0, 1, 2]);
+}
+
+#[tokio::test]
 async fn other_clients_see_and_overwrite_keys_and_pages_are_freed() {
     let dir = tempfile::tempdir().unwrap();
     let mut peers = peers(1, dir.path(), OPTIONS);

@@ -7,6 +7,7 @@ mod dispatch;
 mod login;
 mod peers;
 mod settings;
+mod turns;
 
 pub use dispatch::decode_answers;
 pub(crate) use peers::Peers;

@@ -2,6 +2,7 @@
 //! the keys of blocked commands. Every peer answers, with or without a listener.
 
 use super::dispatch::lock;
+use super::turns::Turns;
 use crate::cluster::wire::{self, kind};
 use crate::replicas::hosting::Hosting;
 use crate::routing::router::{Router, not_ready};
@@ -20,7 +21,7 @@ use keystead_resp::slot_of;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,12 +60,6 @@ pub(super) struct Wait {
 /// The address of a peer's listener, and the partitions that it leads.
 type Description = (Option<(String, u16)>, Vec<u32>);
 
-/// The connections that are blocked on the same keys take turns, first come first served.
-type Turns = tokio::sync::Mutex<()>;
-
-/// A database, keys, and a consumer group.
-type Queue = (u8, Vec<Bytes>, Option<Bytes>);
-
 /// This peer's side of those exchanges.
 pub(crate) struct Peers {
     pub(super) hub: Hub,
@@ -78,7 +73,7 @@ pub(crate) struct Peers {
     listener: OnceLock<(String, u16)>,
     /// The other peers' listeners, as of the last topology.
     addresses: Mutex<BTreeMap<NodeId, String>>,
-    turns: Mutex<BTreeMap<Queue, Weak<Turns>>>,
+    pub(super) turns: Turns,
 }
 
 impl Peers {
@@ -188,18 +183,6 @@ impl Peers {
     pub(super) fn leader_elsewhere(&self, slot: u16) -> Option<String> {
         let leader = self.router.leader_of(self.group_of(slot)?)?;
         lock(&self.addresses).get(&leader).filter(|_| self.router.directory().is_alive(leader)).cloned()
-    }
-
-    /// The queue of the connections that are blocked on these keys.
-    pub(super) fn turns(&self, database: u8, keys: &[Bytes], group: Option<&Bytes>) -> Arc<Turns> {
-        let keys = (database, keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(), group.cloned());
-        let mut all = lock(&self.turns);
-        all.get(&keys).and_then(Weak::upgrade).unwrap_or_else(|| {
-            all.retain(|_, turns| turns.strong_count() > 0);
-            let turns = Arc::default();
-            all.insert(keys, Arc::downgrade(&turns));
-            turns
-        })
     }
 
     /// Waits until a key may have been written after `revision`. If the leader cannot say, or after a while, the

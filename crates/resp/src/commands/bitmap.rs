@@ -46,7 +46,9 @@ pub(crate) fn setbit(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let old = cx.string(&args[1])?.unwrap_or_default();
     let mut data = grown(cx, &old.data, at + 1)?;
     set_bit(&mut data, at, args[3][0] == b'1');
-    cx.put_string(&args[1], data, old.expires_ms);
+    if data != old.data {
+        cx.put_string(&args[1], data, old.expires_ms);
+    }
     Ok(bit(&old.data, at).into())
 }
 
@@ -206,7 +208,7 @@ pub(crate) fn bitfield(cx: &Context, args: &[Bytes]) -> Result<Reply> {
     let old = cx.string(&args[1])?.unwrap_or_default();
     let mut data = grown(cx, &old.data, end.unwrap_or(0))?;
     let replies = fields.iter().map(|field| field.run(&mut data)).collect();
-    if end.is_some() {
+    if data != old.data {
         cx.put_string(&args[1], data, old.expires_ms);
     }
     Ok(Reply::Array(replies))

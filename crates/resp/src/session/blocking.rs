@@ -70,7 +70,12 @@ impl<H: Host> Session<H> {
         let deadline_ms = (timeout_ms > 0).then(|| began_ms.saturating_add(timeout_ms));
         // Every reader of a stream may want the same entry, so readers queue only within a group.
         let queues = !spec.name.starts_with('x');
-        group_of(&retry).filter(|_| spec.name == "xreadgroup").into_iter().for_each(|it| self.host.wait_in_group(it));
+        match spec.name {
+            "xreadgroup" => group_of(&retry).into_iter().for_each(|group| self.host.wait_in_group(group)),
+            // Whoever waits for a list stays blocked when the key becomes a sorted set.
+            name if name.starts_with("bz") => self.host.wait_in_group(&Bytes::from_static(b"zset")),
+            _ => {}
+        }
         let role = if spec.writes() { Role::Write } else { Role::Read };
         // A move is not woken by its target, and takes turns with all who pop from its source.
         let awaited = &target.keys[..if is_move(spec) { 1 } else { target.keys.len() }];

@@ -103,7 +103,7 @@ pub trait Host: Send {
         async { false }
     }
 
-    /// Has the waits take turns with those of this consumer group, until [`Host::stop_waiting`].
+    /// Has the waits take turns only with those of this consumer group or type, until [`Host::stop_waiting`].
     #[doc(hidden)]
     fn wait_in_group(&mut self, _group: &Bytes) {}
 

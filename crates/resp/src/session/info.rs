@@ -64,6 +64,7 @@ impl<H: Host> Session<H> {
         ]) + &facts(&["process_id", "uptime_in_seconds"]);
         let sizes = ["used_memory", "maxmemory"];
         let memory = facts(&sizes) + &lines(sizes.map(|name| (format!("{name}_human"), human(self.host.fact(name)))));
+        let changes = facts(&["rdb_changes_since_last_save"]);
         let (limit, removed) = (facts(&["maxclients"]), REMOVED.map(|name| self.host.fact(name)));
         let state = self.host.hub().state();
         let count = |holds: fn(&Client) -> bool| state.clients.values().filter(|client| holds(client)).count();
@@ -107,7 +108,7 @@ impl<H: Host> Session<H> {
             ("Server", server),
             ("Clients", clients + &limit),
             ("Memory", memory + "maxmemory_policy:noeviction\r\n" + &scripts),
-            ("Persistence", PERSISTENCE.to_owned()),
+            ("Persistence", PERSISTENCE.to_owned() + &changes),
             ("Stats", stats),
             ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
             ("Commandstats", lines(commands)),

@@ -44,17 +44,18 @@ impl Connection {
         let left_ms = deadline_ms.map_or(YEAR_MS, |deadline_ms| deadline_ms.saturating_sub(self.now_ms()).min(YEAR_MS));
         let (peers, turn, input) = (&self.server.node.redis, &mut self.turn, &mut self.input);
         let (database, must_exist) = (self.database, !queues && role == Role::Write);
-        let group = self.group.as_ref();
+        if (queues || self.group.is_some()) && turn.is_none() {
+            let keys = slots.iter().flat_map(|each| &each.0);
+            *turn = Some(peers.turns.join((database, queues, self.group.clone()), keys));
+        }
         let changed = async {
-            if (queues || group.is_some()) && turn.is_none() {
-                let keys = Vec::from_iter(slots.iter().flat_map(|each| each.0.clone()));
-                *turn = Some(peers.turns(database, &keys, group).lock_owned().await);
-            }
-            FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| {
+            let mut waits = FuturesUnordered::from_iter(slots.iter().map(|(keys, revision)| {
                 peers.wait(Wait { database, keys: keys.clone(), revision: *revision, must_exist })
-            }))
-            .next()
-            .await;
+            }));
+            match turn {
+                Some(turn) => turn.next(waits.next()).await,
+                None => waits.next().await.unwrap_or_default(),
+            }
         };
         // An element must not be popped for a client that has gone.
         let closed = async {
@@ -136,6 +137,10 @@ impl Host for Connection {
             // An id that names a connection of another peer must not name one here. It stays below 2^53.
             "client_ids_after" => (node.directory.me().0 % (1 << 20)) << 32,
             "expired_keys" => node.hosting.stats.expired.load(Ordering::Relaxed),
+            "rdb_changes_since_last_save" => {
+                let replicas = node.hosting.all().into_iter();
+                replicas.filter_map(|(_, hosted)| Some(hosted.state.feed()?.extent().1)).sum()
+            }
             "evicted_keys" => node.hosting.stats.evicted.load(Ordering::Relaxed),
             "quorum_followers" => {
                 node.directory.view().replicas(keystead_base::types::PartitionId(0).group()).len() as u64 / 2

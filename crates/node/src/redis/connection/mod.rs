@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 const READ_BYTES: usize = 16 << 10;
@@ -97,8 +97,8 @@ struct Connection {
     inbox: Arc<Inbox>,
     round: Arc<Round>,
     database: u8,
-    turn: Option<OwnedMutexGuard<()>>,
-    /// The consumer group in which it is blocked.
+    turn: Option<super::turns::Turn>,
+    /// The consumer group in which it is blocked, or the type that it pops unless that is a list.
     group: Option<bytes::Bytes>,
     /// Replies were lost, so nothing more may be sent.
     is_broken: bool,

@@ -1,7 +1,7 @@
 //! The order in which the blocked connections of one peer are served.
 //!
-//! Those that wait for the same keys form a queue, of which only the head watches the keys. Queues that share some of
-//! their keys watch side by side, so a head that wakes lets the older heads try first.
+//! Those that wait for the same keys form a queue, of which only the head watches the keys. The heads of queues with
+//! overlapping keys watch concurrently, so a head that wakes lets the older heads retry their commands first.
 
 use super::dispatch::lock;
 use bytes::Bytes;
@@ -13,13 +13,12 @@ use tokio::sync::watch;
 
 /// An older head that takes longer, for example because its client reads slowly, is overtaken.
 const YIELD_FOR: Duration = Duration::from_millis(250);
-/// What a connection has tried once it no longer waits.
+/// The value of `Standing::tried` for a connection that has left its queue.
 const GONE: u64 = u64::MAX;
 
 /// Connections compete only within one kind: the database, whether they pop, and their consumer group or type.
 pub(super) type Kind = (u8, bool, Option<Bytes>);
 
-/// Names a queue.
 type Name = Arc<(Kind, BTreeSet<Bytes>)>;
 
 #[derive(Clone, Copy, Default)]
@@ -39,6 +38,7 @@ struct State {
     waiters: BTreeMap<(Name, u64), Waiter>,
     /// By key and the tick of their arrival.
     heads: BTreeMap<(Kind, Bytes, u64), Waiter>,
+    /// A logical clock that orders arrivals, wake-ups and attempts.
     ticks: u64,
 }
 
@@ -84,13 +84,13 @@ impl Turns {
 }
 
 impl Turn {
-    /// Called after an attempt that found nothing. Returns when the connection should make the next: as the head, after
-    /// a write or at a younger head's request, and behind the older heads.
+    /// Called after an attempt that found nothing. Waits until the connection is the head of its queue, a key is written
+    /// or a younger head requests a retry, and the older heads have retried.
     pub(super) async fn next(&mut self, written: impl Future) {
         self.waiter.send_modify(|standing| standing.tried = self.began);
         let mut standing = self.waiter.subscribe();
         drop(standing.wait_for(|standing| standing.is_head).await);
-        // A request is passed on unchanged, so that it costs each head one attempt.
+        // Forwarding the requester's tick limits each older head to one retry per wake-up.
         let asked = async { standing.wait_for(|it| it.asked > it.tried).await.map_or(0, |it| it.asked) };
         let tick = tokio::select! {
             biased;

@@ -72,7 +72,7 @@ impl<H: Host> Session<H> {
         let queues = !spec.name.starts_with('x');
         match spec.name {
             "xreadgroup" => group_of(&retry).into_iter().for_each(|group| self.host.wait_in_group(group)),
-            // Whoever waits for a list stays blocked when the key becomes a sorted set.
+            // A separate queue, so that a client blocked in `BLPOP` on the same key does not delay these.
             name if name.starts_with("bz") => self.host.wait_in_group(&Bytes::from_static(b"zset")),
             _ => {}
         }

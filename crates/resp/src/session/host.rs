@@ -103,7 +103,7 @@ pub trait Host: Send {
         async { false }
     }
 
-    /// Has the waits take turns only with those of this consumer group or type, until [`Host::stop_waiting`].
+    /// Selects the wait queue of this consumer group or key type, until [`Host::stop_waiting`].
     #[doc(hidden)]
     fn wait_in_group(&mut self, _group: &Bytes) {}
 

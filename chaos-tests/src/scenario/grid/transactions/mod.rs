@@ -250,7 +250,7 @@ async fn deadlock(client: &Client) -> Option<Error> {
     let pairs = Vec::from_iter(
         slots().flat_map(|one| slots().filter(move |other| *other != one).map(move |other| [one, other])),
     );
-    // Reads take no locks, so each deletes an absent key in the slots of its lists.
+    // Reads take no locks, so each transaction deletes an absent key in the slots of its lists.
     let lock = |pair: &[usize; 2]| {
         let places = pair.iter().map(|list| place(*list));
         places.fold(client.atomic_batch(), |batch, (map, key)| batch.delete(map, key + " absent")).commit()

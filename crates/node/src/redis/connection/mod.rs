@@ -98,7 +98,7 @@ struct Connection {
     round: Arc<Round>,
     database: u8,
     turn: Option<super::turns::Turn>,
-    /// The consumer group in which it is blocked, or the type that it pops unless that is a list.
+    /// Selects its wait queue: the consumer group of `XREADGROUP`, or `zset` for a pop from a sorted set.
     group: Option<bytes::Bytes>,
     /// Replies were lost, so nothing more may be sent.
     is_broken: bool,

@@ -9,10 +9,11 @@
 pub use keystead_client::{
     AtomicBatch, Backups, BatchOutcome, CallOptions, Client, ClientBuilder, ClientConfig, Codec, Conditional,
     ConnectOptions, Deleted, Entry, FromKey, Identity, Json, MapKey, Msgpack, NewToken, Number, OnProgress, Page,
-    Pipelines, Plain, Progress, Pusher, Removed, Replaced, RunningPipeline, Schema, Size, SqlColumn, SqlResult, SqlRow,
-    SqlSession, StateQuery, StateScan, SubmitOptions, Subscriber, SubscriptionToken, Table, TableChanges, TaskAnswer,
-    TokenInfo, Touched, Transacted, Transaction, TransactionContext, TypedChange, TypedEvent, TypedMap, TypedOptions,
-    TypedWatch, UserInfo, Users, Watch, WatchBuilder, Written, shown_key,
+    PartitionChange, Partitioning, Pipelines, Plain, Progress, Pusher, Removed, Replaced, RunningPipeline, Schema,
+    Size, SqlColumn, SqlResult, SqlRow, SqlSession, StateQuery, StateScan, SubmitOptions, Subscriber,
+    SubscriptionToken, Table, TableChanges, TaskAnswer, TokenInfo, Touched, Transacted, Transaction,
+    TransactionContext, TypedChange, TypedEvent, TypedMap, TypedOptions, TypedWatch, UserInfo, Users, Watch,
+    WatchBuilder, Written, shown_key,
 };
 
 pub(crate) use keystead_client::*;

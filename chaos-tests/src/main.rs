@@ -120,13 +120,14 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         "local-reads" => Ok(scenario::local_reads),
         "moves" => Ok(scenario::moves),
         "pipelines" => Ok(scenario::pipelines),
+        "repartition" => Ok(scenario::repartition),
         "transactions" => Ok(scenario::transactions),
         "views" => Ok(scenario::views),
         "rotten-log" => Ok(scenario::rotten_log),
         other => match scenario::findings().into_iter().find(|finding| finding.name == other) {
             Some(finding) => Ok(finding.run),
             None => bail!(
-                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, transactions, views, rotten-log, slow-joins, and findings"
+                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, repartition, transactions, views, rotten-log, slow-joins, and findings"
             ),
         },
     }

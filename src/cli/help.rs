@@ -18,7 +18,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Tasks", &["task", "broadcast", "scatter", "word-count", "top-k", "job", "jobs", "cancel"]),
     ("Inspect the grid", &["members", "partitions", "explain", "doctor"]),
-    ("Change the grid", &["rebalance", "drain", "remove", "recover"]),
+    ("Change the grid", &["rebalance", "repartition", "drain", "remove", "recover"]),
     ("Copy data", &["export", "import", "backup", "restore"]),
     ("Security", &["cert", "user", "token"]),
     ("Tools", &["bench", "completions", HELP]),

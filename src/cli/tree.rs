@@ -103,6 +103,8 @@ pub(crate) enum Command {
     /// Inspect, plan or pause data movement between peers
     #[command(after_help = "Example:\n  keystead rebalance status --json")]
     Rebalance(RemoteGroup<args::RebalanceCommand>),
+    /// Show or set the number of partitions; they split and merge while the grid serves
+    Repartition(Remote<movement::repartition::RepartitionArgs>),
     /// Move all replicas off a member without removing it
     Drain(Remote<args::DrainArgs>),
     /// Permanently remove a member, dead or alive; its replicas move first if another peer can take them
@@ -174,6 +176,7 @@ impl Command {
             Self::Explain(given) => running(grid::explain(&given.args, &given.security, out)),
             Self::Doctor(given) => Box::pin(doctor::doctor(&given.args, &given.security, out)),
             Self::Rebalance(given) => running(rebalance::rebalance(&given.args, &given.security, out)),
+            Self::Repartition(given) => running(movement::repartition::repartition(&given.args, &given.security, out)),
             Self::Drain(given) => running(movement::drain(&given.args, &given.security, out)),
             Self::Remove(given) => running(movement::remove(&given.args, &given.security, out)),
             Self::Recover(given) => running(recover::recover(&given.args, &given.security, out)),

@@ -13,7 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["partition", "client"],
     &["raft", "wire"],
     &["storage", "net", "meta"],
-    &["transactions"],
+    &["transactions", "repartition"],
     &["base"],
 ];
 

@@ -21,6 +21,7 @@ mod optional_clients;
 mod peer;
 mod pipelined;
 mod pipelines;
+mod repartition;
 mod scarce;
 mod shape;
 mod survey;
@@ -139,6 +140,7 @@ impl Insight for GridInsight {
 
     fn is_moving(&self) -> bool {
         survey::moving(&self.records) > 0
+            || survey::facts(&self.records).is_some_and(|view| !view.pending_changes().is_empty())
     }
 
     fn is_amid(&self) -> bool {
@@ -213,6 +215,11 @@ pub fn harsh_moving(seed: u64) -> Vec<Violation> {
     run(seed, Kind::HarshMoving)
 }
 
+/// Faults while partitions split and merge all the time.
+pub fn repartition(seed: u64) -> Vec<Violation> {
+    run(seed, Kind::Repartition)
+}
+
 /// A pipeline under faults and moves: each event takes effect once, and watermarks are neither early nor stuck.
 pub fn pipelines(seed: u64) -> Vec<Violation> {
     pipelines::run(seed)
@@ -260,7 +267,11 @@ fn draw_plan(seed: u64, kind: Kind, shape: &Shape) -> Plan {
         quiet_from: QUIET_FROM,
         pause_max: Duration::from_millis(1800),
         fault_max: Duration::from_secs(3),
-        kinds: if kind.is_harsh() { Kinds::swarm(&mut dice) } else { Kinds::plain() },
+        kinds: if kind.is_harsh() && (kind != Kind::Repartition || seed.is_multiple_of(2)) {
+            Kinds::swarm(&mut dice)
+        } else {
+            Kinds::plain()
+        },
     };
     crate::event!("grid", "{:?}", profile.kinds);
     kind.plan(seed, shape, Plan::draw(&mut Dice::new(seed, "nemesis"), &profile))
@@ -304,6 +315,7 @@ fn add_clients(simulation: &mut Simulation, seed: u64, shape: &Shape, addresses:
         let ((seeds, records), shape) = (given(), shape.clone());
         simulation.client("stirrer", move |life| churn::churn(life, seed, seeds, shape, records));
     }
+    repartition::start(simulation, (seed, QUIET_FROM), shape, addresses, &given().1);
     let (seeds, records) = given();
     simulation.client("caretaker", move |life| movement::remove_lost(life, seeds, records));
     let ((seeds, records), shape) = (given(), shape.clone());

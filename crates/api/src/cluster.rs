@@ -10,9 +10,9 @@ use keystead_node::PauseInfo;
 use keystead_node::access::{Resource, Role};
 use tonic::{Request, Response, Status};
 
-type Call<T> = Result<Response<T>, Status>;
+pub(super) type Call<T> = Result<Response<T>, Status>;
 
-fn answer<T>(outcome: Result<T>) -> Call<T> {
+pub(super) fn answer<T>(outcome: Result<T>) -> Call<T> {
     outcome.map(Response::new).map_err(|error: Error| wire::status(&error))
 }
 

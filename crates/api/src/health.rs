@@ -15,8 +15,15 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
 
 /// The service names that can be checked; the empty name means the whole peer.
-const KNOWN: [&str; 6] =
-    ["", "keystead.v1.Kv", "keystead.v1.Transactions", "keystead.v1.Watch", "keystead.v1.Tasks", "keystead.v1.Cluster"];
+const KNOWN: [&str; 7] = [
+    "",
+    "keystead.v1.Kv",
+    "keystead.v1.Transactions",
+    "keystead.v1.Watch",
+    "keystead.v1.Tasks",
+    "keystead.v1.Cluster",
+    "keystead.v1.Partitioning",
+];
 
 pub(super) struct ReadyHealth {
     service: Arc<dyn GridService>,

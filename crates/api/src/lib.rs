@@ -20,6 +20,7 @@ pub mod http;
 mod in_flight;
 mod in_process;
 mod kv;
+mod partitioning;
 mod pipelines;
 pub mod rest;
 mod snapshots;
@@ -55,6 +56,7 @@ use tonic::service::Routes;
 use v1::access_server::AccessServer;
 use v1::cluster_server::ClusterServer;
 use v1::kv_server::KvServer;
+use v1::partitioning_server::PartitioningServer;
 use v1::pipelines_server::PipelinesServer;
 use v1::snapshots_server::SnapshotsServer;
 use v1::tasks_server::TasksServer;
@@ -196,6 +198,7 @@ fn assemble(
     let transactions =
         TransactionsServer::new(edge.clone()).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let pipelines = pipelines.map(|service| PipelineEdge::new(edge.clone(), service));
+    let partitioning = PartitioningServer::new(edge.clone()).max_decoding_message_size(bytes);
     let cluster = ClusterServer::new(edge).max_decoding_message_size(bytes).max_encoding_message_size(usize::MAX);
     let mut all = more
         .add_service(kv)
@@ -203,6 +206,7 @@ fn assemble(
         .add_service(tasks)
         .add_service(transactions)
         .add_service(cluster)
+        .add_service(partitioning)
         .add_service(health::server(service.clone(), pipelines.is_some()))
         .add_service(current)
         .add_service(older);

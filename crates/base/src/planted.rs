@@ -76,11 +76,33 @@ pub enum Bug {
     IgnoreExpiredHold,
     /// The check of a scanned table does not wait for the transactions that are about to write it.
     CheckThroughLock,
+    /// A split or merge is committed although a parent has not been sealed.
+    CommitUnsealed,
+    /// A sealed partition serves gets.
+    ReadSealed,
+    /// The grid switches to the children before their last pieces have arrived.
+    OpenUndecided,
+    /// A seal is lifted by metadata that is older than its change.
+    UnsealStaleView,
+    /// A seal has no row, so the next leader does not know it.
+    SealInMemory,
+    /// A parent's next leader finishes the copy that its predecessor began.
+    ResumeCopy,
+    /// A child writes a piece that it has had before.
+    LatePiece,
+    /// A child does not know its parents' sessions.
+    DropSessions,
+    /// A merged partition starts at the revision of the parent that finished last.
+    RevisionOfOneParent,
+    /// A watch goes on to the children without the parents' last changes.
+    WatchSkipsParent,
+    /// Of the steps that share a log entry, only the last is written.
+    StepLostInSharedEntry,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 34] = [
+    pub const ALL: [Bug; 45] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -115,6 +137,17 @@ impl Bug {
         Bug::SnapshotWithoutDecisions,
         Bug::IgnoreExpiredHold,
         Bug::CheckThroughLock,
+        Bug::CommitUnsealed,
+        Bug::ReadSealed,
+        Bug::OpenUndecided,
+        Bug::UnsealStaleView,
+        Bug::SealInMemory,
+        Bug::ResumeCopy,
+        Bug::LatePiece,
+        Bug::DropSessions,
+        Bug::RevisionOfOneParent,
+        Bug::WatchSkipsParent,
+        Bug::StepLostInSharedEntry,
     ];
 
     /// Its name on the command line.
@@ -154,6 +187,17 @@ impl Bug {
             Bug::SnapshotWithoutDecisions => "snapshot-without-decisions",
             Bug::IgnoreExpiredHold => "ignore-expired-hold",
             Bug::CheckThroughLock => "check-through-lock",
+            Bug::CommitUnsealed => "commit-unsealed",
+            Bug::ReadSealed => "read-sealed",
+            Bug::OpenUndecided => "open-undecided",
+            Bug::UnsealStaleView => "unseal-stale-view",
+            Bug::SealInMemory => "seal-in-memory",
+            Bug::ResumeCopy => "resume-copy",
+            Bug::LatePiece => "late-piece",
+            Bug::DropSessions => "drop-sessions",
+            Bug::RevisionOfOneParent => "revision-of-one-parent",
+            Bug::WatchSkipsParent => "watch-skips-parent",
+            Bug::StepLostInSharedEntry => "step-lost-in-shared-entry",
         }
     }
 

@@ -11,7 +11,7 @@ use keystead_base::types::{HybridTime, KeyCodec, MapDescriptor, MapSpec, NodeId,
 use keystead_meta::{Preview, WhatIf};
 use keystead_wire as wire;
 use keystead_wire::report::{
-    Checkup, Explanation, MemberInfo, PartitionInfo, PauseInfo, PlacementTable, RebalanceInfo,
+    Checkup, Explanation, MemberInfo, PartitionInfo, Partitioning, PauseInfo, PlacementTable, RebalanceInfo,
 };
 use std::time::Duration;
 use v1::cluster_client::ClusterClient;
@@ -26,17 +26,62 @@ impl Client {
         T: Send + 'static,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
-        let deadline = Instant::now() + self.shared.config.deadline;
-        let policy = Policy {
-            // A reported loss of quorum is more informative than a later peer's error.
-            keeps: |earlier, _| earlier.code == Code::NoMajority,
-            ..Policy::read(deadline, Order::Rounds, Timeout::Share { at_most: CALL_TIMEOUT })
-        };
         let (peers, call) = (&*self.shared.peers, &call);
-        let answered = peers.call(policy, move |turn| async move {
+        let answered = peers.call(self.any_peer(), move |turn| async move {
             Failure::of_reply(call(peers.cluster(&turn.peer).await.map_err(Failure::unsent)?).await)
         });
         Ok(answered.await?.1)
+    }
+
+    fn any_peer(&self) -> Policy<'static> {
+        let deadline = Instant::now() + self.shared.config.deadline;
+        Policy {
+            // A reported loss of quorum is more informative than a later peer's error.
+            keeps: |earlier, _| earlier.code == Code::NoMajority,
+            ..Policy::read(deadline, Order::Rounds, Timeout::Share { at_most: CALL_TIMEOUT })
+        }
+    }
+
+    /// The number of partitions, and the splits and merges in progress.
+    ///
+    /// # Errors
+    /// When no peer answers; `ProtocolMismatch` from a release that cannot split partitions.
+    pub async fn partitioning(&self) -> Result<Partitioning> {
+        self.ask_partitioning(None).await
+    }
+
+    /// Pins the number of partitions to a multiple or a divisor of the present one. It returns at once, and the grid
+    /// splits or merges while it serves.
+    ///
+    /// # Errors
+    /// `InvalidRequest` or `ConditionFailed` for a count that cannot be reached; `ProtocolMismatch` during an upgrade.
+    pub async fn set_partitions(&self, count: u32) -> Result<Partitioning> {
+        self.ask_partitioning(Some(v1::SetPartitioningRequest { count: Some(count) })).await
+    }
+
+    /// Lets the grid choose the number of partitions for its peers and its data.
+    ///
+    /// # Errors
+    /// When no peer answers; `ProtocolMismatch` during an upgrade.
+    pub async fn set_automatic_partitions(&self) -> Result<Partitioning> {
+        self.ask_partitioning(Some(v1::SetPartitioningRequest { count: None })).await
+    }
+
+    async fn ask_partitioning(&self, set: Option<v1::SetPartitioningRequest>) -> Result<Partitioning> {
+        let peers = &*self.shared.peers;
+        let answered = peers.call(self.any_peer(), move |turn| async move {
+            let mut stub = peers.partitioning(&turn.peer).await.map_err(Failure::unsent)?;
+            let reply = match set {
+                Some(request) => stub.set(request).await,
+                None => stub.show(v1::ShowPartitioningRequest {}).await,
+            };
+            if reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unimplemented) {
+                let error = Error::new(Code::ProtocolMismatch, "the peer's release cannot split or merge partitions");
+                return Err(Failure::unsupported(error.at(&*turn.peer).remedy("upgrade every peer")));
+            }
+            Failure::of_reply(reply)
+        });
+        Ok(wire::partitioning_from_wire(answered.await?.1))
     }
 
     /// Lists all members, sorted by name.

@@ -44,6 +44,7 @@ pub use compute::{OnProgress, Progress, SubmitOptions};
 pub use config::ClientConfig;
 pub use keys::{MapKey, shown_key};
 pub use keystead_base::types::{Codec, Json, Msgpack, Plain, Schema};
+pub use keystead_wire::report::{PartitionChange, Partitioning};
 pub use pipelines::failure_of;
 pub use pipelines::{
     Backups, Pipelines, Pusher, RunningPipeline, StateQuery, StateScan, Subscriber, SubscriptionToken,

@@ -20,6 +20,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use v1::cluster_client::ClusterClient;
+use v1::partitioning_client::PartitioningClient;
 
 /// The maximum duration of one `Cluster` call to a peer.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -203,6 +204,10 @@ impl Peers {
 
     pub(super) async fn cluster(&self, peer: &Peer) -> Result<ClusterClient<GridChannel>> {
         Ok(ClusterClient::new(self.line(peer).await?).max_decoding_message_size(self.max_message_bytes))
+    }
+
+    pub(super) async fn partitioning(&self, peer: &Peer) -> Result<PartitioningClient<GridChannel>> {
+        Ok(PartitioningClient::new(self.line(peer).await?))
     }
 
     /// One call to a peer's `Cluster` service, within this time and [`CALL_TIMEOUT`].

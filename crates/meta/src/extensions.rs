@@ -14,12 +14,14 @@ pub struct Extensions {
     /// The tables and views of SQL.
     pub catalog: Catalog,
     pub(super) users: Users,
+    pub(super) partitions: crate::partitions::Table,
 }
 
 impl Extensions {
     /// Applies a row to the part that it belongs to. Rows of unknown kinds are ignored.
     pub(super) fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         self.pipelines.set(key, revision, bytes)?;
+        self.partitions.set(key, revision, bytes)?;
         self.users.set(key, revision, bytes);
         self.catalog.set(key, revision, bytes)
     }

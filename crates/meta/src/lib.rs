@@ -24,6 +24,7 @@ mod fuzz;
 mod keys;
 mod members;
 mod moves;
+pub mod partitions;
 mod pause;
 pub mod pipelines;
 mod planner;

@@ -14,7 +14,7 @@ use super::rows::{MemberIntent, MemberRow, PlacementRow};
 use super::view::{MetaView, Versioned};
 use crate::ring::{self, RingNode};
 use keystead_base::error::Result;
-use keystead_base::types::{GroupId, NodeId, PartitionId, ReplicaId};
+use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,11 +134,11 @@ fn plan(
     if nodes.iter().all(|node| node.weight == 0) {
         return Ok(MovePlan::default());
     }
-    let target = ring::place(&nodes, grid.row.partitions, grid.row.replicas, &view.table()).replicas;
+    let target = ring::place(&nodes, view.partitions(), grid.row.replicas, &view.table()).replicas;
     let mut plan = MovePlan::default();
     let mut placements = Vec::new();
-    for (partition, nodes) in (0..).map(PartitionId).zip(target) {
-        let Some(placed) = view.placement.get(&partition.group()).filter(|placed| placed.row.formed) else { continue };
+    for (range, nodes) in view.ranges().iter().zip(target) {
+        let Some(placed) = view.placement.get(&range.id.group()).filter(|placed| placed.row.formed) else { continue };
         if placed.row.is_moving() {
             let otherwise = || desired(view, liveness, placed, nodes, grid.row.replicas);
             if should_abandon(view, liveness, &placed.row) || is_obsolete(view, liveness, &placed.row, otherwise) {
@@ -150,13 +150,17 @@ fn plan(
         let liveness = liveness_for(liveness, avoided, placed.row.group);
         placements.push(desired(view, &liveness, placed, nodes, grid.row.replicas));
     }
+    if view.is_repartitioning() {
+        // Children are placed for the new count, so balancing the present partitions would copy data twice.
+        placements.retain(|desired| desired.why != MoveReason::Share);
+    }
     reorder(&placements, reordered_max, &mut plan)?;
     begin(view, liveness, avoided, limits, placements, &mut plan)?;
     Ok(plan)
 }
 
 /// Members eligible for data: those that are alive, and those that have replicas and are not declared dead.
-fn candidates(view: &MetaView, liveness: &Liveness) -> Vec<RingNode> {
+pub(super) fn candidates(view: &MetaView, liveness: &Liveness) -> Vec<RingNode> {
     let partitions = view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
     let holders: BTreeSet<NodeId> = partitions.flat_map(PlacementRow::all).map(|(_, node)| node).collect();
     let takes = |node: &NodeId| liveness.alive.contains(node) && !liveness.full.contains(node);
@@ -288,7 +292,7 @@ fn begin(
 
 /// Whether a quorum of a partition's voters is alive. Without one, a move could wait forever and use up the limit that
 /// feasible moves need.
-fn has_quorum(liveness: &Liveness, row: &PlacementRow) -> bool {
+pub(super) fn has_quorum(liveness: &Liveness, row: &PlacementRow) -> bool {
     let alive = row.replicas.iter().filter(|(_, node)| liveness.alive.contains(node)).count();
     alive * 2 > row.replicas.len()
 }

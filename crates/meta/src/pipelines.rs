@@ -82,6 +82,9 @@ pub struct PipelineRow {
     pub restore: Option<RestoreRow>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoints: Option<CheckpointsRow>,
+    /// The number of its shards, unless that is the grid's first number of partitions. It belongs to format version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<u32>,
     #[serde(flatten)]
     pub extra: Extra,
 }
@@ -218,7 +221,7 @@ impl MetaView {
     }
 }
 
-fn change<R: Row>(key: String, revision: Option<u64>, row: Option<&R>) -> Result<RowChange> {
+pub(super) fn change<R: Row>(key: String, revision: Option<u64>, row: Option<&R>) -> Result<RowChange> {
     let condition = revision.map_or(Condition::Absent, Condition::Revision);
     Ok(RowChange { key, condition, value: row.map(R::encode).transpose()? })
 }
@@ -238,7 +241,7 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
         let feature = if version < CONVERSIONS_VERSION {
             "pipelines"
         } else {
-            "transactions, tables of the grid and restoring a changed SQL job"
+            "transactions, tables of the grid, repartitioning and restoring a changed SQL job"
         };
         let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
         return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));
@@ -271,8 +274,12 @@ pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
         Error::new(Code::Overloaded, format!("a grid holds at most {MAX_PIPELINES} pipelines"))
             .remedy("cancel pipelines that have finished")
     })?;
-    let mut changes = activate(view, row.followed_maps().next().map_or(PIPELINES_VERSION, |_| TABLES_VERSION))?;
-    changes.push(change(format!("{PREFIX}{name}"), None, Some(&PipelineRow { ids: first..ids.next, ..row.clone() }))?);
+    let shards = Some(view.shards_at_launch()).filter(|shards| *shards != view.first_partitions());
+    let row = PipelineRow { ids: first..ids.next, shards, ..row.clone() };
+    let is_newer = row.followed_maps().next().is_some() || row.shards.is_some();
+    let mut changes = activate(view, if is_newer { TABLES_VERSION } else { PIPELINES_VERSION })?;
+    changes.push(crate::partitions::guard(view)?);
+    changes.push(change(format!("{PREFIX}{name}"), None, Some(&row))?);
     changes.push(change(IDS.to_owned(), issuer.map(|ids| ids.revision), Some(&ids))?);
     Ok(changes)
 }

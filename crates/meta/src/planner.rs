@@ -60,19 +60,7 @@ pub fn bootstrap_rows(record: &BootstrapRecord) -> Result<Vec<(String, Bytes)>> 
     let mut placed = |group: GroupId, nodes: Vec<NodeId>, formed: bool| {
         let replicas: Vec<(ReplicaId, NodeId)> = (next..).zip(nodes).collect();
         next += replicas.len() as ReplicaId;
-        PlacementRow {
-            group,
-            version: 1,
-            replicas,
-            learners: Vec::new(),
-            leaving: Vec::new(),
-            lead: None,
-            switching: false,
-            why: None,
-            formed,
-            founded_from: None,
-            extra: Extra::new(),
-        }
+        PlacementRow { formed, ..PlacementRow::first(group, replicas) }
     };
     let founders = record.founders.iter().map(|founder| founder.node).collect();
     let mut placement = vec![placed(GroupId::META, founders, true)];

@@ -95,6 +95,7 @@ pub fn preview(
     let (mut simulated, mut liveness) = (view.clone(), liveness.clone());
     // A preview ignores any pause.
     simulated.pause = None;
+    simulated.extensions.partitions.settle();
     let new = add(&mut simulated, what_if)?;
     liveness.alive.extend(&new);
     for (members, intent) in [(&what_if.drain, MemberIntent::Draining), (&what_if.remove, MemberIntent::Removing)] {
@@ -121,7 +122,7 @@ pub fn preview(
         members: members(view, &simulated, &liveness, &new),
         moves: moves.into_iter().map(one).collect(),
         under_way,
-        missing: (grid.row.partitions as usize * grid.row.replicas).saturating_sub(copies),
+        missing: (view.partitions() as usize * grid.row.replicas).saturating_sub(copies),
     })
 }
 

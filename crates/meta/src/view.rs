@@ -3,11 +3,12 @@
 use super::codec::Row;
 use super::extensions::Extensions;
 use super::keys::MetaKey;
+use super::partitions::Range;
 use super::pause::PauseRow;
 use super::rows::{
     DroppedRow, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow, ReplicaIdsRow,
 };
-use crate::ring::{self, RingNode};
+use crate::ring::RingNode;
 use keystead_base::error::Result;
 use keystead_base::types::{GroupId, MapDescriptor, MapId, NodeId, PartitionId, ReplicaId, Slot};
 use std::collections::BTreeMap;
@@ -84,13 +85,12 @@ impl MetaView {
 
     /// The number of partitions; 0 before bootstrap.
     pub fn partitions(&self) -> u32 {
-        self.grid.as_ref().map_or(0, |grid| grid.row.partitions)
+        self.partition_table().map_or(self.first_partitions(), |table| table.ranges.len() as u32)
     }
 
     /// The partition that holds a slot; `None` before bootstrap.
     pub fn partition_of(&self, slot: Slot) -> Option<PartitionId> {
-        let partitions = self.partitions();
-        (partitions > 0).then(|| ring::partition_of(slot, partitions))
+        self.range_at(slot).map(|range| range.id)
     }
 
     /// A group's desired placement.
@@ -116,7 +116,7 @@ impl MetaView {
     pub fn is_given_up(&self, group: GroupId, replica: ReplicaId) -> bool {
         let issued = self.replica_ids.as_ref().is_some_and(|ids| ids.row.next > replica);
         let names = |row: &PlacementRow| row.founded_from.is_some() || row.all().any(|(id, _)| id == replica);
-        let named = self.placement_of(group).is_none_or(names);
+        let named = self.placement_of(group).map_or(!self.is_retired(group), names);
         issued && !named
     }
 
@@ -181,11 +181,11 @@ impl MetaView {
         needed
     }
 
-    /// Per partition the nodes that should hold it in the end, the preferred leader first.
+    /// Per partition, in the order of slots, the nodes that should hold it in the end, the preferred leader first.
     pub fn table(&self) -> Vec<Vec<NodeId>> {
-        let row = |partition: u32| self.placement_of(PartitionId(partition).group()).map(PlacementRow::target);
+        let row = |range: &Range| self.placement_of(range.id.group()).map(PlacementRow::target);
         let nodes = |target: Vec<(ReplicaId, NodeId)>| target.into_iter().map(|(_, node)| node).collect();
-        (0..self.partitions()).map(|partition| row(partition).map(nodes).unwrap_or_default()).collect()
+        self.ranges().iter().map(|range| row(range).map(nodes).unwrap_or_default()).collect()
     }
 }
 

@@ -34,7 +34,7 @@ pub use fence::Fence;
 pub use keystead_base::flow::{BackgroundThrottle as Ease, background::Priority as Haste};
 pub use keystead_base::types::HotKey;
 pub use operations::jobs;
-pub use operations::overlay::{MapDirectory, View};
+pub use operations::overlay::{MapDirectory, Standing, View};
 pub use operations::user_code::{
     EntryPosition, PAGE_BYTES, Page, SlotView, TaskCall, TaskOutcome, TaskRunner, TaskWrite,
 };

@@ -13,7 +13,7 @@ pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_
 
 /// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
 /// 11 and 13 are those of Redis collections, 14 of sequences, 15 to 17 of journals, 18 and 19 of indexes, 20 of
-/// producers, and 21 to 23 of transactions.
+/// producers, 21 to 23 of transactions, and 24 and 25 of splits and merges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum TableId {
@@ -52,6 +52,26 @@ pub fn parse_job_row(row: &[u8]) -> Option<JobId> {
 
 /// The slot number of partition-wide rows: sorts after every real slot.
 pub const PARTITION_WIDE: u16 = 0xFFFF;
+
+/// A pipeline's shard keeps the rows that belong to none of its slots under this number plus its first slot.
+const SHARD_WIDE: u16 = 0x8000;
+
+/// The slot number under which a shard with this first slot keeps its own rows.
+pub fn shard_wide(first: Slot) -> u16 {
+    SHARD_WIDE + first.0
+}
+
+/// The first slot of the shard whose own row this is.
+pub(crate) fn shard_of_row(row: &[u8]) -> Option<Slot> {
+    u16::from_be_bytes(*row.first_chunk()?).checked_sub(SHARD_WIDE).filter(|first| *first < SLOTS).map(Slot)
+}
+
+/// The rows from this key on belong to shards or to the partition, and never leave RAM.
+pub(crate) const RESIDENT: [u8; 2] = SHARD_WIDE.to_be_bytes();
+
+pub(crate) fn is_resident(row: &[u8]) -> bool {
+    row >= &RESIDENT[..]
+}
 
 const PREFIX: usize = 2 + 1 + 4;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use keystead_base::error::Result;
-use keystead_base::types::{Incarnation, NodeId};
+use keystead_base::types::{Incarnation, NodeId, PartitionId};
 use keystead_meta::{MetaView, RowChange};
 use keystead_partition::MapDirectory;
 use keystead_partition::executor::RunPort;
@@ -41,19 +41,19 @@ pub trait Cluster: Send + Sync + 'static {
     fn maps(&self) -> Arc<dyn MapDirectory>;
 
     /// The current run of a partition, if it is led here.
-    fn run(&self, partition: u32) -> Option<RunPort>;
+    fn run(&self, partition: PartitionId) -> Option<RunPort>;
 
     /// Waits until a run has begun since the last call.
     async fn run_began(&self);
 
     /// The leader of a partition, as far as it is known here.
-    fn leader(&self, partition: u32) -> Option<NodeId>;
+    fn leader(&self, partition: PartitionId) -> Option<NodeId>;
 
     /// Notes what another peer said about a partition's leader.
-    fn redirect(&self, partition: u32, leader: Option<NodeId>);
+    fn redirect(&self, partition: PartitionId, leader: Option<NodeId>);
 
     /// The partition's leader did not answer; a parked replica here checks on it.
-    fn suspect_leader(&self, partition: u32);
+    fn suspect_leader(&self, partition: PartitionId);
 
     async fn call(&self, node: NodeId, call: Call, payload: Bytes, timeout: Duration) -> Result<Bytes>;
 }

@@ -176,6 +176,7 @@ impl Runtime {
             state_versions: dataflow.state_versions(),
             restore: None,
             checkpoints: None,
+            shards: None,
             extra: Default::default(),
         };
         let bytes = meta::Row::encode(&row)?;
@@ -192,7 +193,7 @@ impl Runtime {
 
     /// Creates the maps that a pipeline writes, or checks that they take what it writes. Those that it follows must exist.
     pub(super) async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
-        let layout = Layout::new(row, 1);
+        let layout = Layout::with_shards(row, 1);
         row.followed_maps().try_for_each(|map| followed_map(&self.env.cluster.view(), map).map(drop))?;
         for (node, sink) in row.graph.nodes.iter().enumerate() {
             let (Role::MapSink { key, codec, .. }, Some(name)) = (&sink.role, layout.map_name(node)) else { continue };

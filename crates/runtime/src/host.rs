@@ -1,10 +1,10 @@
-//! Gives operators the applied rows of their partition, and the maps beside them. Nothing here uses the network.
+//! Gives operators the applied rows of their shard, and the maps beside them. Nothing here uses the network.
 
 use super::errors::unavailable;
+use super::shard::ShardRows;
 use bytes::Bytes;
-use keystead_base::types::{MapDescriptor, PartitionId, Slot, StoredValue, ValueCodec, affinity_of, slot_of};
-use keystead_meta::ring::slot_range;
-use keystead_partition::{MapDirectory, ReplicaState, rows as map_rows};
+use keystead_base::types::{MapDescriptor, Slot, StoredValue, ValueCodec, affinity_of, slot_of};
+use keystead_partition::{MapDirectory, rows as map_rows};
 use keystead_stream::engine::rows::{self, Table};
 use keystead_stream::engine::{Host, MapCodec, MapValue, Scope, StoredRow};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
@@ -12,26 +12,26 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 #[derive(Clone)]
-pub(super) struct PartitionHost {
-    pub rows: Arc<ReplicaState>,
+pub(super) struct ShardHost {
+    pub rows: ShardRows,
     pub slots: RangeInclusive<u16>,
     maps: Arc<dyn MapDirectory>,
     /// The step's processing time, by which map entries expire.
     pub now: Timestamp,
 }
 
-impl PartitionHost {
-    pub fn new(rows: Arc<ReplicaState>, maps: Arc<dyn MapDirectory>, partition: u32) -> Self {
-        let slots = slot_range(PartitionId(partition), maps.partitions());
-        PartitionHost { now: Timestamp(rows.time_ms().cast_signed()), rows, slots, maps }
+impl ShardHost {
+    pub fn new(rows: ShardRows, maps: Arc<dyn MapDirectory>) -> Self {
+        let slots = rows.slots.numbers();
+        ShardHost { now: Timestamp(rows.replica.time_ms().cast_signed()), rows, slots, maps }
     }
 
     /// Advances the processing time to the clock. It never goes back behind a committed step.
     pub fn tick(&mut self, unix_ms: u64) {
-        self.now = self.now.max(Timestamp(unix_ms.max(self.rows.time_ms()).cast_signed()));
+        self.now = self.now.max(Timestamp(unix_ms.max(self.rows.replica.time_ms()).cast_signed()));
     }
 
-    /// The partition's slots from one on, followed by that of operator state.
+    /// The shard's slots from one on, followed by that of operator state.
     pub fn slots_from(&self, first: u16) -> impl Iterator<Item = u16> + use<> {
         (first.max(*self.slots.start())..=*self.slots.end()).chain([Scope::OPERATOR.slot])
     }
@@ -39,7 +39,7 @@ impl PartitionHost {
     /// At most `limit` rows of one table and id, from a row key (inclusive) on.
     pub fn scan_from(&self, table: Table, id: u32, from: &[u8], limit: usize) -> Result<Vec<StoredRow>> {
         let mut found = Vec::new();
-        if self.rows.pipeline_size(id).entries == 0 {
+        if !self.rows.may_have_rows(id) {
             return Ok(found);
         }
         for slot in self.slots_from(from.first_chunk().map_or(0, |slot| u16::from_be_bytes(*slot))) {
@@ -66,7 +66,7 @@ impl PartitionHost {
     }
 }
 
-impl Host for PartitionHost {
+impl Host for ShardHost {
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>> {
         self.rows.get(row).map_err(unavailable)
     }

@@ -1,8 +1,10 @@
-//! Where a launched pipeline's parts are: the ids of its rows, and the partitions that host its splits. Pure.
+//! Where a launched pipeline's parts are: the ids of its rows, and the shards that host its splits. Pure.
 //!
 //! Node by node, the ids are: timers | each state | outbox | progress.
 
+use keystead_base::types::{PartitionId, SlotRange};
 use keystead_meta::pipelines::PipelineRow;
+use keystead_meta::{MetaView, ring};
 use keystead_stream::engine::{DEAD_LETTERS, Graph, Role};
 use std::ops::Range;
 use std::time::Duration;
@@ -16,7 +18,7 @@ pub(super) struct Layout {
     pub name: String,
     pub launch: u64,
     pub graph: Graph,
-    pub partitions: u32,
+    pub shards: u32,
     /// Whether its map sink stores Redis hashes.
     pub writes_hashes: bool,
     /// The first id of each node, and the end of the last.
@@ -24,16 +26,25 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub fn new(row: &PipelineRow, partitions: u32) -> Self {
+    pub fn new(row: &PipelineRow, view: &MetaView) -> Self {
+        Layout::with_shards(row, view.shards(row))
+    }
+
+    pub fn with_shards(row: &PipelineRow, shards: u32) -> Self {
         let (name, graph) = (row.name.clone(), row.graph.clone());
         Layout {
             name,
             launch: row.launch,
             writes_hashes: row.kind == crate::builtin::hashes::KIND,
-            partitions: partitions.max(1),
+            shards,
             ids: boundaries(&graph, row.ids.start),
             graph,
         }
+    }
+
+    /// The slots of a shard.
+    pub fn slots(&self, shard: u32) -> SlotRange {
+        ring::slot_range(PartitionId(shard), self.shards).into()
     }
 
     /// The number of ids that a graph needs.
@@ -74,29 +85,27 @@ impl Layout {
         self.ids[node + 1] - 1
     }
 
-    /// The partition whose leader records that the pipeline has finished.
+    /// The shard whose leader records that the pipeline has finished.
     pub fn home(&self) -> u32 {
-        (self.launch % u64::from(self.partitions)) as u32
+        (self.launch % u64::from(self.shards)) as u32
     }
 
-    /// The partition in which one of a node's senders runs.
+    /// The shard in which one of a node's senders runs.
     pub fn host(&self, node: usize, sender: u32) -> u32 {
         match self.graph.nodes[node].role {
-            Role::Source { .. } | Role::Push { .. } => {
-                (self.home() + node as u32 + sender % self.partitions) % self.partitions
-            }
+            Role::Source { .. } | Role::Push { .. } => (self.home() + node as u32 + sender % self.shards) % self.shards,
             _ => sender,
         }
     }
 
-    /// The senders of a node that run in a partition: splits, or else the partition itself.
-    pub fn senders(&self, node: usize, partition: u32) -> Vec<u32> {
+    /// The senders of a node that run in a shard: splits, or else the shard itself.
+    pub fn senders(&self, node: usize, shard: u32) -> Vec<u32> {
         let splits = match self.graph.nodes[node].role {
             Role::Source { splits, .. } => splits,
             Role::Push { .. } => 1,
-            _ => return vec![partition],
+            _ => return vec![shard],
         };
-        (0..splits).filter(|split| self.host(node, *split) == partition).collect()
+        (0..splits).filter(|split| self.host(node, *split) == shard).collect()
     }
 
     /// Whether a stage's only input is one split. Its records then arrive in order, each with the split's watermark.
@@ -106,7 +115,7 @@ impl Layout {
         matches!(inputs[..], [edge] if matches!(sender(edge), Role::Source { splits: 1, .. } | Role::Push { .. }))
     }
 
-    /// Whether a node's input stays in the sender's partition until a sink or subscriber takes it.
+    /// Whether a node's input stays in the sender's shard until a sink or subscriber takes it.
     pub fn is_external(&self, node: usize) -> bool {
         matches!(self.graph.nodes[node].role, Role::Sink { .. } | Role::Subscription)
     }
@@ -127,10 +136,10 @@ impl Layout {
         Some(if map.is_empty() { format!("{}.{DEAD_LETTERS}", self.name) } else { map.clone() })
     }
 
-    /// The unacknowledged output that a stage or sink may have in one partition. Outboxes stay in memory, so together
+    /// The unacknowledged output that a stage or sink may have in one shard. Outboxes stay in memory, so together
     /// they get a sixteenth of a memory limit.
     pub fn window(&self, memory_limit: Option<u64>) -> usize {
-        let outboxes = self.partitions as usize * self.graph.nodes.len();
+        let outboxes = self.shards as usize * self.graph.nodes.len();
         memory_limit
             .map_or(LARGEST_WINDOW, |limit| (limit as usize / 16 / outboxes).clamp(LEAST_WINDOW, LARGEST_WINDOW))
     }
@@ -147,7 +156,7 @@ impl Layout {
         match self.graph.nodes[self.graph.edges[edge].from].role {
             Role::Source { splits, .. } => splits,
             Role::Push { .. } => 1,
-            _ => self.partitions,
+            _ => self.shards,
         }
     }
 

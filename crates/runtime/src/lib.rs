@@ -26,6 +26,7 @@ mod replace;
 mod runtime;
 mod savepoint;
 mod service;
+mod shard;
 mod stored;
 
 pub use backup::BackupAction;

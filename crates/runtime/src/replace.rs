@@ -81,7 +81,7 @@ fn switch(
     let (ids, checkpoints) = (present.row.ids.clone(), old.and_then(|old| old.checkpoints.clone()));
     let row = PipelineRow { launch: standby.launch, ids, checkpoints, ..wanted.clone() };
     let (mut changes, mut swapped) = ([also(view)?, pipelines::rename(view, present, &row)?].concat(), Vec::new());
-    let layouts = [Layout::new(wanted, 1), Layout::new(standby, 1)];
+    let layouts = [Layout::with_shards(wanted, 1), Layout::with_shards(standby, 1)];
     for (name, other) in
         (0..row.graph.nodes.len()).filter_map(|node| layouts[0].map_name(node).zip(layouts[1].map_name(node)))
     {

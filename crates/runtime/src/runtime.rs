@@ -1,4 +1,4 @@
-//! The pipelines of one peer. It keeps an instance running for every running pipeline and every partition led here.
+//! The pipelines of one peer. It keeps an instance running for every shard of a running pipeline whose partition is led here.
 //!
 //! The cluster metadata and the partitions' rows are the only truth. Whatever is here can be dropped at any moment,
 //! and the next leader builds it again.
@@ -11,6 +11,7 @@ use super::layout::Layout;
 use super::metrics::StageTotals;
 use super::pool::Pool;
 use super::savepoint::{self, Gates, Operations, SavepointSettings};
+use super::shard::ShardPort;
 use super::stored::ProgressRow;
 use super::{cleanup, lock};
 use bytes::Bytes;
@@ -20,8 +21,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{NodeId, RunId};
 use keystead_meta::pipelines::{self, CONVERSIONS_VERSION, Capabilities, PipelineRow, PipelineState};
 use keystead_meta::{self as meta, MemberRow, MetaView, Versioned};
-use keystead_partition::executor::{Commit, RunPort};
-use keystead_partition::journal::Follower;
+use keystead_partition::executor::Commit;
 use keystead_stream::engine::{Dataflow, Factory, contain};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -42,7 +42,7 @@ const RETRY_METADATA: Duration = Duration::from_millis(500);
 /// The registered code, by kind.
 pub type Kinds = BTreeMap<String, Factory>;
 
-/// Names rows that have one writer at a time: a launch, a partition, and a subscription or else the instance.
+/// Names rows that have one writer at a time: a launch, a shard, and a subscription or else the instance.
 pub(super) type Writer = (u64, u32, Option<usize>);
 
 type Task = AbortOnDropHandle<()>;
@@ -64,7 +64,7 @@ pub(super) struct Env {
 
 impl Env {
     /// Commits, within the peer's budget for bytes in flight. Pipelines do so through their gate.
-    pub async fn commit(&self, port: &RunPort, commit: Commit) -> Result<()> {
+    pub async fn commit(&self, port: &ShardPort, commit: Commit) -> Result<()> {
         let values = commit.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
         let bytes = commit.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>();
         let permit = self.in_flight.acquire_many(bytes.min(IN_FLIGHT_BYTES) as u32).await;
@@ -161,25 +161,28 @@ impl Runtime {
         });
         for pipeline in wanted() {
             if !lock(&self.running).contains_key(&pipeline.row.launch) {
-                let started = self.start(pipeline, view.partitions());
+                let started = self.start(pipeline, view);
                 lock(&self.running).insert(pipeline.row.launch, started);
             }
         }
-        let runs: BTreeMap<_, _> =
-            (0..view.partitions()).filter_map(|at| Some((at, self.env.cluster.run(at)?))).collect();
         for running in lock(&self.running).values_mut() {
             let Ok(launched) = &running.launched else { continue };
-            running.instances.retain(|partition, (run, _)| runs.get(partition).is_some_and(|port| port.run == *run));
-            for (partition, port) in &runs {
-                let start = || (port.run, spawn(instance::run(launched.clone(), *partition, port.clone())));
-                running.instances.entry(*partition).or_insert_with(start);
+            let runs = self.shards_here(&launched.layout);
+            running.instances.retain(|shard, (run, _)| runs.get(shard).is_some_and(|port| port.run == *run));
+            for (shard, port) in &runs {
+                let start = || (port.run, spawn(instance::run(launched.clone(), *shard, port.clone())));
+                running.instances.entry(*shard).or_insert_with(start);
             }
         }
     }
 
-    fn start(&self, pipeline: &Versioned<PipelineRow>, partitions: u32) -> Running {
+    fn shards_here(&self, layout: &Layout) -> BTreeMap<u32, ShardPort> {
+        (0..layout.shards).filter_map(|at| Some((at, self.env.cluster.shard(layout, at)?))).collect()
+    }
+
+    fn start(&self, pipeline: &Versioned<PipelineRow>, view: &MetaView) -> Running {
         let launched = self.dataflow_of(&pipeline.row).map(|dataflow| {
-            let (env, layout) = (self.env.clone(), Arc::new(Layout::new(&pipeline.row, partitions)));
+            let (env, layout) = (self.env.clone(), Arc::new(Layout::new(&pipeline.row, view)));
             let hub = Arc::new(Hub::new(layout.clone(), env.cluster.clone(), env.gates.epoch(&layout)));
             let (pool, plan) = (Pool::new(env.threads.clone()), Default::default());
             let (revision, restore) = (pipeline.revision, pipeline.row.restore.clone());
@@ -290,17 +293,17 @@ impl Runtime {
     pub fn totals(&self) -> Vec<(String, String, StageTotals)> {
         let view = self.env.cluster.view();
         let mut all = Vec::new();
-        for layout in view.extensions.pipelines.all().map(|each| Layout::new(&each.row, view.partitions())) {
-            let runs: Vec<_> = (0..layout.partitions).filter_map(|at| Some((at, self.env.cluster.run(at)?))).collect();
+        for layout in view.extensions.pipelines.all().map(|each| Layout::new(&each.row, &view)) {
+            let runs = self.shards_here(&layout);
             for (node, stage) in layout.graph.nodes.iter().enumerate() {
                 let mut totals = lock(&self.env.totals).get(&(layout.launch, node)).cloned().unwrap_or_default();
-                for (partition, port) in &runs {
-                    if let Ok(Some(follower)) = Follower::load(&port.rows, layout.id(node)) {
-                        let backlog = follower.backlog(&port.rows).unwrap_or(0) as f64;
+                for (shard, port) in &runs {
+                    if let Ok(Some(follower)) = port.rows.follower(layout.id(node)) {
+                        let backlog = follower.backlog(&port.rows.replica).unwrap_or(0) as f64;
                         *totals.gauges.entry(super::metrics::BACKLOG_GAUGE.to_owned()).or_default() += backlog;
                     }
                     let load = |sender| ProgressRow::load(&port.rows, layout.progress(node), sender).ok();
-                    for progress in layout.senders(node, *partition).into_iter().filter_map(load) {
+                    for progress in layout.senders(node, *shard).into_iter().filter_map(load) {
                         for (name, value) in progress.metrics.gauges() {
                             *totals.gauges.entry(name.clone()).or_default() += value;
                         }

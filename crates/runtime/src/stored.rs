@@ -1,11 +1,11 @@
-//! The runtime's own rows in a partition: progress and outboxes. They are partition-wide, so they stay in memory.
+//! The runtime's own rows in a shard: progress and outboxes. They have no key's slot, so they stay in memory.
 //! Their formats are persisted and start with their version.
 
 use super::exchange::Chunk;
 use super::layout::Layout;
+use super::shard::ShardRows;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_partition::ReplicaState;
 use keystead_stream::engine::rows::{self, RowKey, Table, Writes};
 use keystead_stream::engine::savepoint::Position;
 use keystead_stream::engine::varint::{put, put_bytes, put_signed, take, take_bytes, take_signed};
@@ -19,7 +19,7 @@ pub(super) const SEEN: u8 = b's';
 /// The key of the rows with the records that a restore has left for a stage.
 const INHERITED: Scope<'static> = Scope { key: b"in", ..Scope::OPERATOR };
 
-/// How far one split, or one stage or sink in one partition, has come. Stored as positional MessagePack.
+/// How far one split, or one stage or sink in one shard, has come. Stored as positional MessagePack.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct ProgressRow {
     /// A stage's input watermark, or a source's own.
@@ -71,7 +71,7 @@ impl ProgressRow {
         rows::key(Table::Progress, id, Scope::OPERATOR, &sender.to_be_bytes())
     }
 
-    pub fn load(rows: &ReplicaState, id: u32, sender: u32) -> Result<Self> {
+    pub fn load(rows: &ShardRows, id: u32, sender: u32) -> Result<Self> {
         rows.get(&Self::key(id, sender))?.map_or_else(|| Ok(Self::default()), |bytes| Self::read(&bytes))
     }
 
@@ -118,7 +118,7 @@ impl ProgressRow {
     }
 }
 
-/// The last cut of a pipeline in a partition: version | epoch | 0, or 1 + the fence; as varints.
+/// The last cut of a pipeline in a shard: version | epoch | 0, or 1 + the fence; as varints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CutRow {
     pub epoch: u64,
@@ -132,7 +132,7 @@ fn own_key(layout: &Layout, name: &[u8; 3]) -> RowKey {
 }
 
 impl CutRow {
-    pub fn load(rows: &ReplicaState, layout: &Layout) -> Result<Self> {
+    pub fn load(rows: &ShardRows, layout: &Layout) -> Result<Self> {
         let Some(bytes) = rows.get(&own_key(layout, b"cut"))? else { return Ok(Self::default()) };
         let read = |mut rest: &[u8]| Some(CutRow { epoch: take(&mut rest)?, fence: take(&mut rest)?.checked_sub(1) });
         bytes.strip_prefix(&[VERSION]).and_then(read).ok_or_else(|| damaged("cut"))
@@ -149,8 +149,8 @@ impl CutRow {
     }
 }
 
-/// Whether a partition has loaded the savepoint that its pipeline was launched from.
-pub(super) fn is_restored(rows: &ReplicaState, layout: &Layout) -> Result<bool> {
+/// Whether a shard has loaded the savepoint that its pipeline was launched from.
+pub(super) fn is_restored(rows: &ShardRows, layout: &Layout) -> Result<bool> {
     Ok(rows.get(&own_key(layout, b"res"))?.is_some())
 }
 
@@ -172,7 +172,7 @@ pub(super) fn store_seen(id: u32, split: u32, seen: &[Seen], writes: &mut Writes
     Ok(())
 }
 
-pub(super) fn load_seen(rows: &ReplicaState, id: u32, split: u32) -> Result<Vec<Seen>> {
+pub(super) fn load_seen(rows: &ShardRows, id: u32, split: u32) -> Result<Vec<Seen>> {
     rows.get(&seen_key(id, split))?.map_or(Ok(Vec::new()), |bytes| read_seen(&bytes))
 }
 
@@ -205,7 +205,7 @@ impl OutboxRow {
         rows::key(Table::Outbox, id, INHERITED, &[&(edge as u16).to_be_bytes()[..], &end.to_be_bytes()].concat())
     }
 
-    pub fn load_inherited(rows: &ReplicaState, id: u32) -> Result<Vec<Self>> {
+    pub fn load_inherited(rows: &ShardRows, id: u32) -> Result<Vec<Self>> {
         let found = rows.scan(&rows::key(Table::Outbox, id, INHERITED, &[]), None, usize::MAX)?;
         found.iter().map(|(row, value)| Self::read(row, value)).collect()
     }
@@ -230,7 +230,7 @@ impl OutboxRow {
     }
 
     /// At most `limit` rows that end after a position, oldest first.
-    pub fn load(rows: &ReplicaState, id: u32, after: u64, limit: usize) -> Result<Vec<Self>> {
+    pub fn load(rows: &ShardRows, id: u32, after: u64, limit: usize) -> Result<Vec<Self>> {
         let prefix = rows::key(Table::Outbox, id, Scope::OPERATOR, &[]);
         let found = rows.scan(&prefix, Some(&Self::key(id, after)), limit)?;
         found.iter().map(|(row, value)| Self::read(row, value)).collect()

@@ -148,11 +148,14 @@ pub struct Page {
 /// It ends with its first error.
 pub type Watch = BoxStream<'static, Result<Page>>;
 
+/// A partition's first and last slot. They stay valid for a scan when the partition is split or merged.
+pub type Slots = (u16, u16);
+
 /// The rows of tables, as a statement or a transaction has them.
 #[async_trait::async_trait]
 pub trait RowStore: Send + Sync {
-    /// The number of partitions.
-    fn partition_count(&self) -> u32;
+    /// The partitions.
+    fn partitions(&self) -> Vec<Slots>;
 
     /// The entries that these keys have, as a query reads them.
     async fn entries(&self, map: &str, keys: Vec<Bytes>) -> Result<Vec<Entry>>;
@@ -160,8 +163,8 @@ pub trait RowStore: Send + Sync {
     /// The entries of these keys, for a change.
     async fn read(&self, map: &str, keys: Vec<Bytes>) -> Result<Vec<Option<Version>>>;
 
-    /// Searches an index in these partitions.
-    async fn find(&self, map: &str, partitions: &[u32], search: &Search) -> Result<Vec<Found>>;
+    /// Searches an index in these partitions. One that has been split or merged since counts as still building it.
+    async fn find(&self, map: &str, partitions: &[Slots], search: &Search) -> Result<Vec<Found>>;
 
     /// Changes distinct entries. Returns the indexes of the changes whose conditions failed.
     async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> Result<Vec<usize>>;

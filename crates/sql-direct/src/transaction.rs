@@ -37,7 +37,7 @@ pub trait Transaction: RowStore {
     fn frozen(&self) -> Arc<dyn Transaction>;
 
     /// Notes the scan of a partition. Returns its entries, unless its leader's newest will do.
-    async fn scan(&self, map: &str, partition: u32) -> Result<Option<Pages>>;
+    async fn scan(&self, map: &str, partition: crate::store::Slots) -> Result<Option<Pages>>;
 
     /// Deletes all entries of a map.
     async fn clear(&self, map: &str) -> Result<()>;

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    Cursor, KeyCodec, Op, PartitionId, ReplyBody, Request, SLOTS, Slot, StoredValue, TaskPayload, ValueCodec, msgpack,
+    Cursor, KeyCodec, Op, ReplyBody, Request, SLOTS, Slot, SlotRange, StoredValue, TaskPayload, ValueCodec, msgpack,
 };
 use keystead_node::tasks::scatter;
 use keystead_node::{GridService, Node, Scatter};
 use keystead_partition::compute::SQL_STEP;
 use keystead_runtime::{KeyFormat, PipelineService, StateKey, StatePage};
 use keystead_sql::session::{Entries, Entry, Source};
+use keystead_sql_direct::store::Slots;
 use keystead_stream::engine::MapCodec;
 use std::sync::Arc;
 
@@ -70,14 +71,23 @@ pub(super) async fn scan(node: Arc<Node>, source: &Source, cursor: Option<Bytes>
     Ok(Entries { key_format, entries, next: next.as_ref().map(Cursor::to_token) })
 }
 
-/// Asks a partition's leader once.
+/// Asks the leader once that has the cursor's slot. The cursor is a slot (2, big-endian) to begin at, or else that of the
+/// partition's last step followed by a zero byte.
 pub(super) async fn step(
     node: Arc<Node>,
-    partition: u32,
+    (first, last): Slots,
     fragment: Bytes,
     cursor: Option<Bytes>,
 ) -> Result<(Bytes, Option<Bytes>)> {
-    let (partition, router) = (PartitionId(partition), &node.router);
+    let from = cursor.as_deref().and_then(<[u8]>::first_chunk).map_or(first, |slot| u16::from_be_bytes(*slot));
+    let cursor = cursor.filter(|cursor| cursor.len() > 2).map(|cursor| cursor.slice(..cursor.len() - 1));
+    let found = node.directory.view().ranges_in(SlotRange::new(from, last)).first().copied();
+    let (range, mut slots) = found.ok_or_else(|| Error::new(Code::NotReady, "this peer knows no partitions yet"))?;
+    // Released peers take only whole partitions.
+    if cursor.is_some() {
+        slots.first = range.slots().first.max(Slot(first));
+    }
+    let (partition, router) = (range.id, &node.router);
     let no_leader =
         || Error::new(Code::NoLeader, "no leader is known at the moment").at(format!("partition {partition}"));
     let leader = router.leader_or_replica(partition.group()).ok_or_else(no_leader)?;
@@ -85,7 +95,7 @@ pub(super) async fn step(
         rmp_serde::to_vec_named(&Input { fragment, cursor }).map_err(|error| Error::internal(error.to_string()))?;
     let payload = TaskPayload { codec: ValueCodec::Msgpack, data: data.into() };
     let request = Scatter { name: SQL_STEP.to_owned(), payload, id: 0, partial: false, parts: true, deadline_ms: 0 };
-    let mut reply = scatter::ask(&node, &request, leader, vec![partition], Instant::now() + ATTEMPT).await;
+    let mut reply = scatter::ask(&node, &request, leader, vec![(partition, slots)], Instant::now() + ATTEMPT).await;
     if let Some((_, error)) = reply.failed.pop() {
         router.forget_leader(partition.group());
         if let Some(leader) = error.leader.as_deref().and_then(|leader| leader.parse().ok()) {
@@ -103,5 +113,6 @@ pub(super) async fn step(
         });
     }
     let part: Part = reply.part.and_then(|part| msgpack::from_slice(&part).ok()).ok_or_else(unexpected)?;
-    Ok((part.rows, part.cursor))
+    let next = (slots.last.0 < last).then(|| Bytes::copy_from_slice(&(slots.last.0 + 1).to_be_bytes()));
+    Ok((part.rows, part.cursor.map(|cursor| [&cursor[..], &[0]].concat().into()).or(next)))
 }

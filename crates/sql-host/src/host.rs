@@ -14,6 +14,7 @@ use keystead_node::{GridService, Node, Ports};
 use keystead_runtime::{PipelineService, PipelineState, Restore};
 use keystead_sql::data::{Column, Row};
 use keystead_sql::session::{self, Entries, Entry, Host, Job, Lease, MapInfo, Outputs, Source, job};
+use keystead_sql_direct::store::Slots;
 use keystead_stream::engine::savepoint::Metadata;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
@@ -307,13 +308,13 @@ impl Host for PeerHost {
         self.call(|node| entries::scan(node, source, cursor.clone(), limit)).await
     }
 
-    fn partitions(&self) -> session::Result<u32> {
-        Ok(self.node().map_err(of_statement)?.directory.view().partitions())
+    fn partitions(&self) -> session::Result<Vec<Slots>> {
+        Ok(crate::rows::partitions(&*self.node().map_err(of_statement)?))
     }
 
     async fn step(
         &self,
-        partition: u32,
+        partition: Slots,
         fragment: Bytes,
         cursor: Option<Bytes>,
     ) -> session::Result<(Bytes, Option<Bytes>)> {

@@ -6,10 +6,10 @@
 use crate::rows::{PARALLEL_REQUESTS, act, descriptor, divide};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use keystead_base::error::Result;
+use keystead_base::error::{Code, Result};
 use keystead_base::types::table::{self, Action, Numbered, Producer, Pushed};
-use keystead_base::types::{PartitionId, SLOTS, Slot};
-use keystead_meta::ring;
+use keystead_base::types::{SLOTS, Slot, SlotRange};
+use keystead_meta::MetaView;
 use keystead_node::Node;
 use keystead_sql_direct::store::Batch;
 use keystead_stream::MapCodec;
@@ -47,11 +47,8 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
         if !(first..end).contains(&next) {
             return Ok([next, next]);
         }
-        let (view, mut by_partition) = (node.directory.view(), BTreeMap::<PartitionId, Vec<Pushed>>::new());
+        let (view, mut by_partition) = (node.directory.view(), BTreeMap::<SlotRange, Vec<Vec<Numbered>>>::new());
         for request in requests {
-            let partition =
-                ring::partition_of(slot_in(descriptor(&view, map)?, &changes[request[0]].key), view.partitions());
-            let slots = ring::slot_range(partition, view.partitions());
             let numbered = request.into_iter().map(|at| (first + at as u64, at)).filter(|(number, _)| *number >= next);
             let rows = numbered.filter_map(|(number, at)| {
                 Some(Numbered {
@@ -61,20 +58,40 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
                     value: changes[at].value.take()?,
                 })
             });
-            by_partition.entry(partition).or_default().push(Pushed::Put(
-                (Slot(*slots.start()), Slot(*slots.end())),
-                begun,
-                rows.collect(),
-            ));
+            for (slots, rows) in by_slots(&view, map, rows.collect())? {
+                by_partition.entry(slots).or_default().push(rows);
+            }
         }
-        let in_order = |puts: Vec<Pushed>| stream::iter(puts).then(&send).try_for_each(|_| async { Ok(()) });
-        stream::iter(by_partition.into_values())
-            .map(in_order)
-            .buffer_unordered(PARALLEL_REQUESTS)
-            .try_collect::<()>()
-            .await?;
+        let send = &send;
+        let in_order = |(slots, puts): (SlotRange, Vec<Vec<Numbered>>)| async move {
+            let mut open = Vec::from_iter(puts.into_iter().rev().map(|rows| (slots, rows)));
+            while let Some((slots, rows)) = open.pop() {
+                match send(Pushed::Put((slots.first, slots.last), begun, rows.clone())).await {
+                    Err(error) if error.code == Code::CrossSlot => {
+                        let parts = by_slots(&node.directory.view(), map, rows)?;
+                        if parts.contains_key(&slots) {
+                            return Err(error);
+                        }
+                        open.extend(parts);
+                    }
+                    sent => drop(sent?),
+                }
+            }
+            Ok(())
+        };
+        stream::iter(by_partition).map(in_order).buffer_unordered(PARALLEL_REQUESTS).try_collect::<()>().await?;
         send(Pushed::Confirm(home, first, end)).await?
     };
     node.tables.pushed_rows.fetch_add(after - before, Relaxed);
     Ok([before, after])
+}
+
+/// Rows by the slots of their partitions, in order.
+fn by_slots(view: &MetaView, map: &str, rows: Vec<Numbered>) -> Result<BTreeMap<SlotRange, Vec<Numbered>>> {
+    let (map, mut parts) = (descriptor(view, map)?, BTreeMap::<_, Vec<_>>::new());
+    for row in rows {
+        let slots = view.range_at(slot_in(map, &row.key)).map_or(SlotRange::ALL, |range| range.slots());
+        parts.entry(slots).or_default().push(row);
+    }
+    Ok(parts)
 }

@@ -9,15 +9,16 @@ use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::{self, Action, TableOp};
 use keystead_base::types::{
-    Command, Condition, MapDescriptor, Op, Operation, PartitionId, ReplyBody, Slot, StoredValue, Value, msgpack,
+    Command, Condition, MapDescriptor, Op, Operation, ReplyBody, SlotRange, StoredValue, Value, msgpack,
 };
 use keystead_index::Search;
+use keystead_meta::MetaView;
 use keystead_meta::pipelines::{TABLES_VERSION, activate};
-use keystead_meta::{MetaView, ring};
 use keystead_node::{GridService, Node};
 use keystead_runtime::value_codec;
 use keystead_sql::session::Source;
 use keystead_sql_direct::Transaction;
+use keystead_sql_direct::store::Slots;
 use keystead_sql_direct::store::{
     Batch, Change, Entry, Expected, Found, Reserved, RowStore, Start, Store, Version, Watch,
 };
@@ -119,16 +120,46 @@ pub(super) fn divide(
     Ok((changes, requests))
 }
 
+/// Writes a request in one batch. `CrossSlot` means that its partition has been split, and that nothing is written.
 async fn change_some(node: &Node, map: &str, all: &[table::Change], request: Vec<usize>) -> Result<Vec<usize>> {
     let changes: Vec<table::Change> = request.iter().map(|at| all[*at].clone()).collect();
-    // Peers of 0.1.1 take these too.
-    if changes.iter().all(|change| change.condition == Condition::Always && change.value.is_some()) {
+    // Peers of 0.1.1 take these too, but a router would divide them after a split.
+    let is_put = |change: &table::Change| change.condition == Condition::Always && change.value.is_some();
+    if node.directory.view().partition_table().is_none() && changes.iter().all(is_put) {
         let entries = changes.into_iter().filter_map(|change| Some((change.key, change.value?))).collect();
         return execute(node, Op::PutMany { map: map.to_owned(), entries }.into()).await.map(|_| Vec::new());
     }
     let slot = slot_in(descriptor(&node.directory.view(), map)?, &changes[0].key);
     let failed: Vec<u64> = act(node, map, Action::Change(slot, changes)).await?;
     failed.into_iter().map(|at| request.get(at as usize).copied().ok_or_else(unexpected)).collect()
+}
+
+/// As [`change_some`], but divides the request again after a split.
+async fn change_each(node: &Node, map: &str, all: &[table::Change], request: Vec<usize>) -> Result<Vec<usize>> {
+    let (mut open, mut failed) = (vec![request], Vec::new());
+    while let Some(request) = open.pop() {
+        match change_some(node, map, all, request.clone()).await {
+            Err(error) if error.code == Code::CrossSlot => {
+                let parts = divide_again(node, map, request.iter().map(|at| &all[*at].key))?;
+                if parts.len() < 2 {
+                    return Err(error);
+                }
+                open.extend(parts.into_iter().map(|part| part.into_iter().map(|at| request[at]).collect()));
+            }
+            some => failed.extend(some?),
+        }
+    }
+    Ok(failed)
+}
+
+/// The indexes of one request's keys, by their present partitions.
+pub(super) fn divide_again<'a>(
+    node: &Node,
+    map: &str,
+    keys: impl Iterator<Item = &'a Bytes>,
+) -> Result<Vec<Vec<usize>>> {
+    let view = node.directory.view();
+    Ok(requests(&view, descriptor(&view, map)?, keys.map(|key| (key, 0)), usize::MAX))
 }
 
 /// The entries of these keys: the newest, or those of a snapshot.
@@ -147,7 +178,9 @@ pub(super) async fn read(
         let reply = match snapshot {
             None => Some(execute(node, op.into()).await?),
             _ => {
-                look(&**node.snapshots.links(), (snapshot, slot_in(map, first)), Some((map.clone(), op.into())))
+                let links = &**node.snapshots.links();
+                // The snapshot is lost if this partition is no longer that of all the keys.
+                look(links, (snapshot, links.partition_of(slot_in(map, first))), Some((map.clone(), op.into())))
                     .await?
                     .1
             }
@@ -186,9 +219,15 @@ pub(super) fn entry_of(key: Bytes, value: Value) -> Entry {
     Entry { key, codec: map_codec(value.codec), value: value.data }
 }
 
-async fn find_in(node: &Node, map: &str, partition: u32, search: &Search) -> Result<Found> {
-    let slot = Slot(*ring::slot_range(PartitionId(partition), node.directory.view().partitions()).start());
-    act(node, map, Action::Find(slot, search.clone())).await.map(found_of)
+pub(super) fn partitions(node: &Node) -> Vec<Slots> {
+    node.snapshots.links().partitions().into_iter().map(|slots| (slots.first.0, slots.last.0)).collect()
+}
+
+async fn find_in(node: &Node, map: &str, (first, last): Slots, search: &Search) -> Result<Found> {
+    match act(node, map, Action::Find(SlotRange::new(first, last), search.clone())).await {
+        Err(error) if error.code == Code::CrossSlot => Ok(Found::Building(0)),
+        found => found.map(found_of),
+    }
 }
 
 pub(super) fn found_of(found: table::Found) -> Found {
@@ -205,8 +244,8 @@ pub(super) fn found_of(found: table::Found) -> Found {
 #[async_trait::async_trait]
 #[keystead_macros::outline]
 impl RowStore for PeerHost {
-    fn partition_count(&self) -> u32 {
-        self.node().map_or(0, |node| node.directory.view().partitions())
+    fn partitions(&self) -> Vec<Slots> {
+        self.node().map_or(Vec::new(), |node| partitions(&node))
     }
 
     async fn entries(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Entry>> {
@@ -236,7 +275,7 @@ impl RowStore for PeerHost {
         Ok(found)
     }
 
-    async fn find(&self, map: &str, partitions: &[u32], search: &Search) -> keystead_stream::Result<Vec<Found>> {
+    async fn find(&self, map: &str, partitions: &[Slots], search: &Search) -> keystead_stream::Result<Vec<Found>> {
         self.lowered(|node| async move {
             let searches =
                 stream::iter(partitions.iter().copied()).map(|partition| find_in(&node, map, partition, search));
@@ -256,7 +295,7 @@ impl RowStore for PeerHost {
     async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> keystead_stream::Result<Vec<usize>> {
         self.lowered(|node| async move {
             let (changes, requests) = divide(&node, map, codec, changes)?;
-            let writes = stream::iter(requests).map(|request| change_some(&node, map, &changes, request));
+            let writes = stream::iter(requests).map(|request| change_each(&node, map, &changes, request));
             writes.buffer_unordered(PARALLEL_REQUESTS).try_concat().await
         })
         .await
@@ -360,10 +399,22 @@ impl Store for PeerHost {
         let (divided, requests) = divided.await?;
         let needs_no_locks = changes.len() <= 1 || is_blind && (requests.len() == 1 || !has_transactions(&node));
         if needs_no_locks && reservation.is_none() {
-            return match shard {
-                Some(shard) => self.append(map, codec, shard, changes).await.map(|()| true),
-                None => self.change(map, codec, changes).await.map(|failed| failed.is_empty()),
+            let whole = match (shard, &requests[..]) {
+                (Some(shard), _) => return self.append(map, codec, shard, changes).await.map(|()| true),
+                (None, [whole]) => whole.clone(),
+                (None, _) => return self.change(map, codec, changes).await.map(|failed| failed.is_empty()),
             };
+            let divided = &divided;
+            let written = self.lowered(|node| async move {
+                match change_some(&node, map, divided, whole).await {
+                    // The keys are in several partitions now, so they need locks.
+                    Err(error) if error.code == Code::CrossSlot => Ok(None),
+                    failed => failed.map(Some),
+                }
+            });
+            if let Some(failed) = written.await? {
+                return Ok(failed.is_empty());
+            }
         }
         self.lowered(|node| async move {
             let (view, mut all) = (node.directory.view(), Changes::new(node.snapshots.links().clone()));

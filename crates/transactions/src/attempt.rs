@@ -217,7 +217,7 @@ impl Attempt {
         for row in self.wanted.iter().filter(|row| !self.fetched.rows.contains_key(*row)) {
             let slot = slot_of(row);
             requests
-                .entry((self.links.partition_of(slot), self.slots.get(&slot).copied()))
+                .entry((self.links.partition_of(slot).first, self.slots.get(&slot).copied()))
                 .or_default()
                 .push(row.clone());
         }
@@ -227,7 +227,7 @@ impl Attempt {
     /// If the lowest new request should wait, drops the others and returns true. Asking in order costs no time when at
     /// most one request leaves the home.
     fn keep_only_waiting(&self, requests: &mut Vec<Request>, was_refused: bool) -> bool {
-        let own = self.links.partition_of(self.slot);
+        let own = self.links.partition_of(self.slot).first;
         let mut new = requests.iter().enumerate().filter(|(_, request)| request.claim.is_none());
         let is_few = new.clone().filter(|(_, request)| request.partition != own).count() <= 1;
         let first_own = new.clone().find(|(_, request)| planted(Bug::AnyHome) && request.partition == own);

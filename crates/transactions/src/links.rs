@@ -9,18 +9,18 @@ use keystead_base::error::Result;
 use keystead_base::flow::Backoff;
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{HybridTime, Slot};
+use keystead_base::types::{HybridTime, Slot, SlotRange};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// What transactions need from their peer.
 pub trait Links: Send + Sync + 'static {
-    /// The first slot of a slot's partition. Partitions are locked in this order.
-    fn partition_of(&self, slot: Slot) -> Slot;
+    /// The slots of a slot's partition. Partitions are locked in the order of their slots.
+    fn partition_of(&self, slot: Slot) -> SlotRange;
 
-    /// The first slot of each partition, in order.
-    fn partitions(&self) -> Vec<Slot>;
+    /// The slots of each partition, in order.
+    fn partitions(&self) -> Vec<SlotRange>;
 
     /// Sends a step to its partition's leader, with retries, and returns the encoded reply.
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>>;
@@ -125,11 +125,11 @@ mod tests {
     struct Refusing(Code, AtomicU64, Stats);
 
     impl Links for Refusing {
-        fn partition_of(&self, _: Slot) -> Slot {
-            Slot(0)
+        fn partition_of(&self, _: Slot) -> SlotRange {
+            SlotRange::ALL
         }
-        fn partitions(&self) -> Vec<Slot> {
-            vec![Slot(0)]
+        fn partitions(&self) -> Vec<SlotRange> {
+            vec![SlotRange::ALL]
         }
         fn call(&self, _: Step, _: Duration) -> BoxFuture<'static, Result<Bytes>> {
             Box::pin(std::future::pending())

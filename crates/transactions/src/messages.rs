@@ -5,7 +5,7 @@ use crate::tables::{Check, Commit, Parts};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{HybridTime, MapDescriptor, MapId, Operation, RunId, Slot, StoredValue, msgpack};
+use keystead_base::types::{HybridTime, MapDescriptor, MapId, Operation, RunId, Slot, SlotRange, StoredValue, msgpack};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -123,6 +123,8 @@ pub struct Mark {
 pub struct Look {
     /// Without one, it waits for the partition's locks and reads the newest rows.
     pub snapshot: Option<u64>,
+    /// The slots that the partition must have, or the read would miss rows.
+    pub slots: SlotRange,
     /// Without one, only the mark is wanted.
     pub read: Named<Option<(MapDescriptor, Operation)>>,
 }

@@ -15,7 +15,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::planted::{Bug, planted};
-use keystead_base::types::{Cursor, MapDescriptor, Op, Operation, ReplyBody, SLOTS, Slot, StoredValue};
+use keystead_base::types::{Cursor, MapDescriptor, Op, Operation, ReplyBody, Slot, SlotRange, StoredValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::pin::pin;
@@ -31,8 +31,9 @@ const PAGE_BYTES: u32 = 512 << 10;
 /// What a partition is asked about a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
-    /// Holds writes for at most this long. Answered with a mark, and the claims that this home has placed in the order.
-    Hold(Duration),
+    /// Holds writes for at most this long, if the partition has exactly these slots. Answered with a mark, and the
+    /// claims that this home has placed in the order.
+    Hold(Duration, SlotRange),
     /// Ends the hold with this mark, given those claims of all homes. Answered with whether it has lasted.
     Release(Mark, Vec<ClaimId>),
     /// Extends the lease, if the partition has the snapshot.
@@ -53,8 +54,11 @@ pub type Pages<T> = BoxStream<'static, Result<T>>;
 
 /// The error for a read of a snapshot that a partition no longer has.
 pub fn lost() -> Error {
-    Error::new(Code::Compacted, "the snapshot has ended: a partition has a new leader, or has changed too much since")
-        .remedy("read again from the start")
+    Error::new(
+        Code::Compacted,
+        "the snapshot has ended: a partition has a new leader or other slots, or has changed too much since",
+    )
+    .remedy("read again from the start")
 }
 
 /// Takes a peer's snapshots, one at a time.
@@ -79,6 +83,8 @@ struct Last {
 pub struct Snapshot {
     /// Its number.
     pub id: u64,
+    /// The partitions that have it.
+    pub partitions: Vec<SlotRange>,
     _alive: oneshot::Sender<()>,
 }
 
@@ -87,20 +93,20 @@ async fn ask<T: DeserializeOwned>(links: &dyn Links, slot: Slot, message: Messag
 }
 
 async fn tell_all(links: &dyn Links, id: u64, order: Order) -> Result<()> {
-    let tell = |slot| ask::<()>(links, slot, Message::Snapshot(id, order.clone()), LOCK_WAIT);
+    let tell = |slots: SlotRange| ask::<()>(links, slots.first, Message::Snapshot(id, order.clone()), LOCK_WAIT);
     join_all(links.partitions().into_iter().map(tell)).await.into_iter().collect()
 }
 
 impl Snapshot {
     fn keep(links: Arc<dyn Links>, id: u64) -> Self {
-        let (_alive, mut dropped) = oneshot::channel();
+        let ((_alive, mut dropped), partitions) = (oneshot::channel(), links.partitions());
         clock::spawn(async move {
             while let Either::Right(_) = select(&mut dropped, pin!(clock::sleep(SNAPSHOT_LEASE / 6))).await {
                 drop(tell_all(&*links, id, Order::Renew).await);
             }
             drop(tell_all(&*links, id, Order::Close).await);
         });
-        Snapshot { id, _alive }
+        Snapshot { id, partitions, _alive }
     }
 }
 
@@ -131,7 +137,7 @@ impl Snapshots {
             clock::sleep(last.next_at.saturating_duration_since(Instant::now())).await;
             let (number, began) = (self.begun.fetch_add(1, Ordering::AcqRel) + 1, Instant::now());
             let snapshot = Arc::new(Snapshot::keep(self.links.clone(), (self.random)()));
-            let held = self.hold(snapshot.id, last.hold).await;
+            let held = self.hold(&snapshot, last.hold).await;
             let took = began.elapsed().min(last.hold);
             last.next_at = Instant::now() + PAUSE_FACTOR * took;
             last.hold = if held.is_ok() { (last.hold / 2).max(4 * took) } else { 2 * last.hold }.clamp(HOLD.0, HOLD.1);
@@ -160,10 +166,11 @@ impl Snapshots {
     /// # Errors
     /// As [`Snapshots::take`].
     pub async fn scan(&self, maps: Vec<MapDescriptor>, prefix: Bytes) -> Result<Pages<(String, Entries)>> {
-        let (snapshot, links, slots) = (self.take().await?, self.links.clone(), self.links.partitions());
+        let (snapshot, links) = (self.take().await?, self.links.clone());
+        let slots = snapshot.partitions.clone();
         let shares =
             maps.into_iter().flat_map(move |map| slots.clone().into_iter().map(move |slot| (map.clone(), slot)));
-        let read = move |(map, slot): (MapDescriptor, Slot)| {
+        let read = move |(map, slot): (MapDescriptor, SlotRange)| {
             let name = map.name.clone();
             pages(links.clone(), (Some(snapshot.clone()), slot), map, prefix.clone())
                 .map_ok(move |it| (name.clone(), it))
@@ -171,15 +178,16 @@ impl Snapshots {
         Ok(stream::iter(shares).flat_map(read).boxed())
     }
 
-    async fn hold(&self, id: u64, most: Duration) -> Result<()> {
-        let (links, slots) = (&*self.links, self.links.partitions());
+    async fn hold(&self, snapshot: &Snapshot, most: Duration) -> Result<()> {
+        let (links, id, slots) = (&*self.links, snapshot.id, &snapshot.partitions);
         let within = if planted(Bug::IgnoreExpiredHold) { LOCK_WAIT } else { most };
-        let hold = |slot: &Slot| ask(links, *slot, Message::Snapshot(id, Order::Hold(most)), within);
+        let hold =
+            |slots: &SlotRange| ask(links, slots.first, Message::Snapshot(id, Order::Hold(most, *slots)), within);
         let cuts: Vec<(Mark, Vec<ClaimId>)> = try_join_all(slots.iter().map(hold)).await?;
         let decided = cuts.iter().flat_map(|(_, decided)| decided).filter(|_| !planted(Bug::SnapshotWithoutDecisions));
         let decided = Vec::from_iter(decided.copied());
-        let release = |(slot, (mark, _)): (&Slot, &(Mark, _))| {
-            ask(links, *slot, Message::Snapshot(id, Order::Release(*mark, decided.clone())), LOCK_WAIT)
+        let release = |(slots, (mark, _)): (&SlotRange, &(Mark, _))| {
+            ask(links, slots.first, Message::Snapshot(id, Order::Release(*mark, decided.clone())), LOCK_WAIT)
         };
         let lasted: Vec<Result<bool>> = join_all(slots.iter().zip(&cuts).map(release)).await;
         let early = || Error::new(Code::Overloaded, "a partition has not answered in time");
@@ -187,35 +195,34 @@ impl Snapshots {
     }
 }
 
-/// Runs a read in a slot's partition, on a snapshot or on the newest rows.
+/// Runs a read in the partition that has exactly these slots, on a snapshot or on the newest rows.
 ///
 /// # Errors
 /// The read's, or [`lost`].
 pub async fn look(
     links: &dyn Links,
-    (snapshot, slot): (Option<u64>, Slot),
+    (snapshot, slots): (Option<u64>, SlotRange),
     read: Option<(MapDescriptor, Operation)>,
 ) -> Result<(Mark, Option<ReplyBody>)> {
-    let look = Message::Look(Box::new(Look { snapshot, read: Named(read) }));
-    ask(links, slot, look, RETRY_FOR).await.map(|(mark, Named(reply))| (mark, reply))
+    let look = Message::Look(Box::new(Look { snapshot, slots, read: Named(read) }));
+    ask(links, slots.first, look, RETRY_FOR).await.map(|(mark, Named(reply))| (mark, reply))
 }
 
-/// The entries of a map in the partition with this first slot, in pages. Without a snapshot, each has its own moment.
+/// The entries of a map in the partition with these slots, in pages. Without a snapshot, each has its own moment.
 pub fn pages(
     links: Arc<dyn Links>,
-    (snapshot, slot): (Option<Arc<Snapshot>>, Slot),
+    (snapshot, slots): (Option<Arc<Snapshot>>, SlotRange),
     map: MapDescriptor,
     prefix: Bytes,
 ) -> Pages<Entries> {
-    let until = Slot(links.partitions().into_iter().find(|first| *first > slot).map_or(SLOTS, |next| next.0) - 1);
-    let first = Cursor::at_slot(map.id, slot.0);
+    let (first, until) = (Cursor::at_slot(map.id, slots.first.0), slots.last);
     let page = move |from: Option<Cursor>| {
         let (links, snapshot, map, prefix) = (links.clone(), snapshot.clone(), map.clone(), prefix.clone());
         async move {
             let from @ Some(_) = from.filter(|from| from.slot <= until) else { return Ok(None) };
             let op =
                 Op::Scan { map: map.name.clone(), prefix, from, until, limit: PAGE_ENTRIES, max_bytes: PAGE_BYTES };
-            match look(&*links, (snapshot.as_ref().map(|it| it.id), slot), Some((map, op.into()))).await? {
+            match look(&*links, (snapshot.as_ref().map(|it| it.id), slots), Some((map, op.into()))).await? {
                 (_, Some(ReplyBody::Page { entries, next })) => Ok(Some((entries, next))),
                 _ => Err(Error::internal("a scan has a reply of another kind")),
             }

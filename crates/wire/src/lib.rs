@@ -34,6 +34,7 @@ mod watch;
 
 pub use admin::doctor::{checkup_from_wire, checkup_to_wire};
 pub use admin::movement::{pause_from_wire, pause_to_wire, rebalance_from_wire, rebalance_to_wire};
+pub use admin::partitioning::{partitioning_from_wire, partitioning_to_wire};
 pub use admin::preview::{preview_from_wire, preview_to_wire, what_if_from_wire, what_if_to_wire};
 pub use admin::recovery::{recovery_from_wire, recovery_to_wire};
 pub use cluster::{

@@ -172,7 +172,11 @@ pub fn kv_command_to_wire(request: Command) -> Option<WireOp> {
     let options = options::to_wire(&request);
     match request.op {
         Operation::Basic(op) => basic_to_wire(options, op),
-        Operation::Redis(_) | Operation::Table(_) | Operation::Transaction(_) | Operation::Step(_) => None,
+        Operation::Redis(_)
+        | Operation::Table(_)
+        | Operation::Transaction(_)
+        | Operation::Step(_)
+        | Operation::Repartition(_) => None,
     }
 }
 

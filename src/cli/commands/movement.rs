@@ -1,5 +1,7 @@
 //! `remove`, `drain`.
 
+pub(crate) mod repartition;
+
 use crate::cli::args::{DrainArgs, RemoveArgs};
 use crate::cli::render::{escape, output};
 use crate::cli::security::SecurityArgs;

@@ -1,7 +1,7 @@
 //! `rebalance status`, `rebalance pause`, `rebalance resume`.
 
 use super::grid::state_name;
-use super::movement::shown_state;
+use super::movement::{repartition, shown_state};
 use super::plan;
 use crate::cli::args::{PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArgs};
 use crate::cli::render::output;
@@ -13,6 +13,7 @@ use crate::clock;
 use crate::error::Result;
 use crate::meta::WhatIf;
 use crate::node::{MemberInfo, MemberState, MoveInfo, MoveStep, PauseInfo, RebalanceInfo};
+use keystead_wire::report::Partitioning;
 use keystead_wire::view::{MoveView, is_drained};
 use serde_json::json;
 use std::io::Write;
@@ -71,6 +72,8 @@ struct GridStatus {
     missing: u32,
     /// The number of queued moves, and the bytes that they will send.
     later: (usize, u64),
+    /// `None` from a peer that cannot split or merge.
+    partitioning: Option<Partitioning>,
 }
 
 impl GridStatus {
@@ -81,7 +84,8 @@ impl GridStatus {
         let missing = partitions.iter().map(|partition| partition.under_replicated).sum();
         let rest = client.plan_rebalance(&WhatIf::default()).await?.moves;
         let later = (rest.len(), rest.iter().filter_map(|planned| planned.bytes).sum());
-        Ok(GridStatus { info, partitions: partitions.len(), leaving_members, missing, later })
+        let partitioning = client.partitioning().await.ok();
+        Ok(GridStatus { info, partitions: partitions.len(), leaving_members, missing, later, partitioning })
     }
 
     /// Bytes remaining across all moves.
@@ -132,6 +136,7 @@ fn status_json(grid: &GridStatus) -> serde_json::Value {
         "bytes_left": grid.bytes_left(),
         "seconds_left": grid.seconds_left(),
         "pause": grid.info.pause,
+        "partitioning": grid.partitioning,
         "budgets": budgets.collect::<serde_json::Map<_, _>>(),
     })
 }
@@ -154,6 +159,9 @@ fn row(one: &MoveInfo) -> Vec<String> {
 
 fn print(grid: &GridStatus, out: &mut (dyn Write + Send)) -> Result<()> {
     let moves = &grid.info.moves;
+    if let Some(state) = grid.partitioning.as_ref().filter(|state| !state.is_settled()) {
+        repartition::print(state, out)?;
+    }
     if !moves.is_empty() {
         let head = ["PARTITION", "LEAVES", "COMES TO", "SENT BY", "STEP", "RATE", "LEFT", "WHY"];
         output::table(out, &head, &["PARTITION", "RATE", "LEFT"], &moves.iter().map(row).collect::<Vec<_>>())?;

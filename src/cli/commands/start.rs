@@ -150,7 +150,9 @@ fn announce(text: &str) {
 /// Says so if a partition count was given and the grid has another.
 fn partition_count_warning(given: Option<u32>, has: usize) -> Option<String> {
     let given = given.filter(|given| *given as usize != has)?;
-    Some(format!("the grid keeps the {has} partitions that it was created with, and not {given}"))
+    Some(format!(
+        "the grid keeps the {has} partitions that it has, and not {given}; `keystead repartition` changes the count"
+    ))
 }
 
 async fn report_ready(grid: &Grid, name: &str, partitions: Option<u32>) {

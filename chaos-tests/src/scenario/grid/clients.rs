@@ -2,6 +2,7 @@
 
 use super::peer::{KEEP, LISTS};
 use super::shape::Shape;
+use super::survey;
 use super::workload::{self, MAP, Step, Steps};
 use super::{QUIET_FROM, Records, movement};
 pub(super) use crate::actions::number;
@@ -66,7 +67,7 @@ pub(super) async fn work(
     shape: Shape,
     records: Records,
 ) {
-    let partitions = shape.partitions;
+    let partitions = shape.cells();
     let start = Instant::now();
     let shift = number as usize % endpoints.len();
     endpoints.rotate_left(shift);
@@ -162,7 +163,8 @@ async fn broadcast(client: &Client, mark: u64, partitions: u32, records: &Record
     *records.issued.borrow_mut() += u64::from(partitions);
     let payload = TaskPayload { codec: ValueCodec::Json, data: mark.to_string().into() };
     let answers = client.broadcast("mark", payload, SubmitOptions::default()).await;
-    let keys = workload::partition_keys(partitions);
+    let (keys, view) = (workload::partition_keys(partitions), survey::facts(records));
+    let mut is_whole = answers.is_ok();
     let mut marks = records.marks.borrow_mut();
     let mut rest: BTreeSet<&String> = keys.iter().collect();
     for answer in answers.iter().flatten() {
@@ -173,11 +175,14 @@ async fn broadcast(client: &Client, mark: u64, partitions: u32, records: &Record
             answer.outcome.as_ref().map_err(|error| error.code)
         );
         count_answer(&answer.outcome);
-        let Some(key) = keys.get(answer.partition.0 as usize) else { continue };
+        let slots = view.as_ref().and_then(|view| view.range_of(answer.partition)).map(|range| range.slots());
+        is_whole &= answer.outcome.is_ok() && slots.is_some();
         match &answer.outcome {
             Ok(_) => {
-                marks.acknowledged(key, mark);
-                rest.remove(key);
+                for key in slots.iter().flat_map(|it| workload::partition_keys_in((it.first, it.last), partitions)) {
+                    marks.acknowledged(&key, mark);
+                    rest.remove(&key);
+                }
             }
             Err(error) if is_unknown(error) => {}
             Err(error) => check_error(error, records),
@@ -187,6 +192,10 @@ async fn broadcast(client: &Client, mark: u64, partitions: u32, records: &Record
         && !is_unknown(error)
     {
         check_error(error, records);
+    }
+    if is_whole && !rest.is_empty() {
+        let what = format!("the broadcast {mark} has no answer for {rest:?}");
+        records.violations.borrow_mut().push(Violation { check: "broadcasts miss nothing", what });
     }
     rest.into_iter().for_each(|key| marks.unknown(key, mark));
 }
@@ -221,7 +230,7 @@ pub(super) async fn read_all(life: Life, endpoints: Vec<String>, shape: Shape, r
     }
     let numbers = read_numbers(&client, JUDGE, &records).await;
     *records.finals.borrow_mut() = numbers;
-    let lists = workload::lists().map(str::to_owned).chain(workload::partition_keys(shape.partitions));
+    let lists = workload::lists().map(str::to_owned).chain(workload::partition_keys(shape.cells()));
     for key in lists.collect::<Vec<_>>().iter().map(String::as_str) {
         let stored = until_answered(|| client.get(LISTS, key)).await;
         let list = stored.map(|stored| decode_list(&stored.value.data)).unwrap_or_default();

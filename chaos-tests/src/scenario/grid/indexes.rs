@@ -12,7 +12,7 @@ use keystead::clock::sleep;
 use keystead::error::{Code, Error, Result};
 use keystead::meta::catalog;
 use keystead::node::{GridService, Node};
-use keystead::types::{PartitionId, ReplyBody, Slot, Value, ValueCodec};
+use keystead::types::{ReplyBody, Value, ValueCodec};
 use keystead_base::types::table::{Action, Found, TableOp};
 use keystead_base::types::{Command, Operation};
 use keystead_index::{Column, Definition, Kind, Range, Scalar, Search, fingerprint};
@@ -64,10 +64,9 @@ async fn search(node: &Node) -> Result<Option<Entries>> {
     let bounds = [SEARCHED.start, SEARCHED.end].map(Scalar::Integer);
     let ranges = vec![Range::of(&[], [Included(&bounds[0]), Excluded(&bounds[1])])];
     let search = Search { index: fingerprint(&columns()), ranges, is_descending: false, top: None };
-    let (partitions, mut all) = (node.directory.view().partitions(), Entries::new());
-    for partition in (0..partitions).map(PartitionId) {
-        let slot = Slot(*keystead::ring::slot_range(partition, partitions).start());
-        let op = Operation::Table(TableOp { map: MAP.to_owned(), action: Action::Find(slot, search.clone()) });
+    let (partitions, mut all) = (node.snapshots.links().partitions(), Entries::new());
+    for slots in partitions.iter().copied() {
+        let op = Operation::Table(TableOp { map: MAP.to_owned(), action: Action::Find(slots, search.clone()) });
         let (read, ack) = Default::default();
         let reply =
             node.execute_command(Command { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 }, 0).await?;
@@ -80,7 +79,7 @@ async fn search(node: &Node) -> Result<Option<Entries>> {
             }
         }
     }
-    Ok(Some(all).filter(|_| partitions > 0))
+    Ok(Some(all).filter(|_| !partitions.is_empty()))
 }
 
 /// Runs beside one life of a peer.

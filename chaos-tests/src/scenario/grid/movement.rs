@@ -179,6 +179,8 @@ fn wrong_placement(
 ) -> Option<String> {
     if let Some(what) = differing_meta(members, shape, records) {
         return Some(what);
+    } else if survey::facts(records).is_some_and(|view| view.is_repartitioning()) {
+        return Some("partitions are still being split or merged".to_owned());
     }
     let (dead, living): (Vec<&MemberInfo>, Vec<&MemberInfo>) =
         members.iter().partition(|member| shape.dead().is_some_and(|dead| dead == member.name));
@@ -208,12 +210,12 @@ fn wrong_placement(
     if let Some(dead) = dead.into_iter().find(|dead| dead.state != MemberState::Unreachable || holds(&dead.name)) {
         return Some(format!("{} is dead, and was to be replaced: {dead:?}", dead.name));
     }
-    uneven(&staying, shape, fewest)
+    uneven(&staying, shape, (partitions.len(), fewest))
 }
 
 /// Whether a member holds or leads more than its share, or much less. Shares by weight are the planner's matter.
-fn uneven(staying: &[&MemberInfo], shape: &Shape, copies: usize) -> Option<String> {
-    let (partitions, members) = (shape.partitions as usize, staying.len().max(1));
+fn uneven(staying: &[&MemberInfo], shape: &Shape, (partitions, copies): (usize, usize)) -> Option<String> {
+    let members = staying.len().max(1);
     if shape.continuous_moves {
         return None;
     }

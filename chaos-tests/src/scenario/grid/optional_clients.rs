@@ -33,7 +33,7 @@ pub(super) fn start(simulation: &mut Simulation, seed: u64, shape: &Shape, endpo
         simulation.client("s1", move |life| walks::walk(life, seed, seeds, content, records));
     }
     if limits {
-        let ((seeds, records), partitions) = (given(), shape.partitions);
+        let ((seeds, records), partitions) = (given(), shape.counts.is_empty().then_some(shape.partitions));
         simulation.client("l0", move |life| scarce::fill(life, seed, seeds, partitions, records));
     }
     if copied {

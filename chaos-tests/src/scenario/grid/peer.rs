@@ -1,7 +1,7 @@
 //! One incarnation of a simulated peer.
 
 use super::shape::Shape;
-use super::workload::{MAP, partition_key};
+use super::workload::{MAP, partition_keys_in};
 use super::{Kind, Records, jobs, local};
 use crate::backend::SimBackend;
 use crate::checks::{LeaderLog, Violation};
@@ -78,10 +78,12 @@ pub(super) async fn run_with(
     };
     let observer = observe(&life, records.leaders.clone());
     let witness = records.witnessed.on(&life.name);
-    let mut builder = Grid::builder().config(config).ports(ports(&life, &shape)).scatter("count-marks", CountMarks);
+    let cells = shape.cells();
+    let mut builder =
+        Grid::builder().config(config).ports(ports(&life, &shape)).scatter("count-marks", CountMarks(cells));
     if shape.plain != Some(at) {
         builder = builder.task("append", append).job(jobs::NAME, jobs::steps);
-        builder = builder.partition_task("mark", mark);
+        builder = builder.partition_task("mark", move |context, new| mark(context, new, cells));
     }
     let started = register(builder).adjust(move |settings| adjust(settings, &shape, (observer, witness))).start().await;
     let failed = match started {
@@ -200,17 +202,18 @@ fn append(context: &mut TaskContext<'_>, (mark, how): (u64, u8)) -> Result<u64, 
     }
 }
 
-/// Appends a mark to the partition's own list; answers the list's length.
-fn mark(context: &mut PartitionContext<'_, '_>, mark: u64) -> Result<u64, TaskError> {
-    let key = partition_key(context.slots());
-    let mut list: Vec<u64> = context.get(LISTS, key.as_bytes())?.unwrap_or_default();
-    list.push(mark);
-    context.put(LISTS, key.as_bytes(), &list)?;
-    Ok(list.len() as u64)
+/// Appends a mark to the list of each of the partition's cells.
+fn mark(context: &mut PartitionContext<'_, '_>, mark: u64, cells: u32) -> Result<(), TaskError> {
+    for key in partition_keys_in(context.slots(), cells) {
+        let mut list: Vec<u64> = context.get(LISTS, key.as_bytes())?.unwrap_or_default();
+        list.push(mark);
+        context.put(LISTS, key.as_bytes(), &list)?;
+    }
+    Ok(())
 }
 
-/// Counts the marks in the partitions' lists.
-struct CountMarks;
+/// Counts the marks in the lists of this many cells.
+struct CountMarks(u32);
 
 impl Scatter for CountMarks {
     type Input = ();
@@ -218,9 +221,9 @@ impl Scatter for CountMarks {
     type Output = u64;
 
     fn map(&self, partition: &mut PartitionScan<'_>, (): &()) -> Result<u64, TaskError> {
-        let (key, mut count) = (partition_key(partition.slots()), 0);
+        let (keys, mut count) = (partition_keys_in(partition.slots(), self.0), 0);
         partition.each(LISTS, |found, value| {
-            if found == key.as_bytes() {
+            if keys.iter().any(|key| found == key.as_bytes()) {
                 let list: Vec<u64> =
                     rmp_serde::from_slice(&value.data).map_err(|error| TaskError::new("no-list", error.to_string()))?;
                 count += list.len() as u64;

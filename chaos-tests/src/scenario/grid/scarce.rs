@@ -19,7 +19,8 @@ const KEYS: u64 = 14;
 /// What the map may hold.
 struct Scarce {
     records: Records,
-    partitions: u64,
+    /// `None` if they change. A split may leave a child above its share.
+    partitions: Option<u64>,
     options: MapOptions,
     /// What was acknowledged since the map was made or emptied, and not deleted.
     held: BTreeMap<u64, i64>,
@@ -34,8 +35,8 @@ struct Scarce {
 }
 
 impl Scarce {
-    fn new(records: Records, partitions: u32, options: MapOptions) -> Self {
-        let partitions = u64::from(partitions);
+    fn new(records: Records, partitions: Option<u32>, options: MapOptions) -> Self {
+        let partitions = partitions.map(u64::from);
         let keys = (0..KEYS).collect();
         Scarce {
             records,
@@ -75,7 +76,7 @@ impl Scarce {
 
     /// The most that the whole map may hold: a share for each partition, rounded up.
     fn bound(&self, limit: u64) -> u64 {
-        if limit == 0 { u64::MAX } else { limit.div_ceil(self.partitions) * self.partitions }
+        self.partitions.filter(|_| limit > 0).map_or(u64::MAX, |partitions| limit.div_ceil(partitions) * partitions)
     }
 
     fn sized(&self, size: Size) {
@@ -200,7 +201,7 @@ fn draw(dice: &mut Dice) -> MapOptions {
 }
 
 /// Writes, reads, clears and drops until the faults are healed, then does each once more.
-pub(super) async fn fill(life: Life, seed: u64, endpoints: Vec<String>, partitions: u32, records: Records) {
+pub(super) async fn fill(life: Life, seed: u64, endpoints: Vec<String>, partitions: Option<u32>, records: Records) {
     let start = Instant::now();
     let client = connect(&life, &endpoints).await;
     let mut dice = Dice::new(seed, "scarce");
@@ -228,7 +229,7 @@ mod tests {
 
     fn says(options: MapOptions, told: impl FnOnce(&mut Scarce)) -> String {
         let records = Records::default();
-        let mut scarce = Scarce::new(records.clone(), 3, options);
+        let mut scarce = Scarce::new(records.clone(), Some(3), options);
         scarce.held = BTreeMap::from([(1, 10), (2, 20)]);
         told(&mut scarce);
         let said: Vec<String> = records.violations.borrow().iter().map(ToString::to_string).collect();

@@ -28,8 +28,10 @@ pub(super) struct Shape {
     pub(super) peers: usize,
     /// Clients at work.
     pub(super) clients: u32,
-    /// Partitions.
+    /// Partitions at the bootstrap.
     pub(super) partitions: u32,
+    /// The counts of partitions that are set in turn, in rising order; none if the count stays.
+    pub(super) counts: Vec<u32>,
     /// Whether state is kept by the model of sled.
     pub(super) sled: bool,
     /// The RAM that a peer's state may take; where there is a limit, values leave RAM as soon as
@@ -98,6 +100,7 @@ impl Shape {
             peers,
             clients: dice.between(2, 4) as u32,
             partitions: dice.between(1, 4) as u32,
+            counts: Vec::new(),
             sled,
             checkpoint_bytes: dice.between(2, 64) << 10,
             max_lag_entries: dice.between(5, 200),
@@ -216,6 +219,11 @@ impl Shape {
     pub(super) fn sure_to_stay(&self) -> usize {
         let there = if self.starts_ms.iter().all(|start_ms| *start_ms == 0) { self.peers } else { self.founders };
         there.saturating_sub(self.removed().len() + usize::from(self.continuous_moves))
+    }
+
+    /// The highest count of partitions. Every partition consists of whole ones of these.
+    pub(super) fn cells(&self) -> u32 {
+        self.counts.last().copied().unwrap_or(self.partitions)
     }
 
     /// The peers' host names.

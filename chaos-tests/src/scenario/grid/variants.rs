@@ -2,7 +2,7 @@
 
 use super::clients::CYCLE_MS;
 use super::shape::{CALM_MS, Shape};
-use super::{QUIET_FROM, Records, churn, elastic, pipelines};
+use super::{QUIET_FROM, Records, churn, elastic, pipelines, repartition};
 use crate::checks::Violation;
 use crate::dice::Dice;
 use crate::nemesis::{Fault, Plan, Planned, RESTS, Spot};
@@ -36,6 +36,8 @@ pub(super) enum Kind {
     Elastic,
     /// As `Harsh`, with partitions that move all the time.
     HarshMoving,
+    /// As `Harsh`, with partitions that split and merge all the time.
+    Repartition,
     /// Many partitions with little to do: most are parked when something breaks.
     Idle,
     /// A pipeline runs while peers fail, join and leave.
@@ -104,8 +106,15 @@ impl Kind {
                 (shape.partitions, shape.clients) = (dice.between(1, 2) as u32, 4);
             }
             Kind::Elastic => shape = elastic::shape(shape, &mut dice),
-            Kind::HarshMoving => shape = churn::shape(shape, &mut dice),
-            Kind::Pipelines => shape = pipelines::shape(shape, &mut dice),
+            Kind::HarshMoving => {
+                shape = churn::shape(shape, &mut dice);
+                repartition::draw(&mut shape, seed, 300);
+            }
+            Kind::Repartition => repartition::draw(&mut shape, seed, 1_000),
+            Kind::Pipelines => {
+                shape = pipelines::shape(shape, &mut dice);
+                repartition::draw(&mut shape, seed, 400);
+            }
             Kind::Idle => {
                 // Clients work only a fifth of the time.
                 (shape.partitions, shape.clients) = (dice.between(6, 10) as u32, 6);
@@ -117,7 +126,7 @@ impl Kind {
                 }
             }
         }
-        if matches!(self, Kind::LateProposals | Kind::LocalReads) {
+        if matches!(self, Kind::LateProposals | Kind::LocalReads | Kind::Repartition) {
             // Bootstrap needs every founder, so early faults could prevent it for the whole run.
             shape.calm_ms = shape.calm_ms.max(CALM_MS);
         }
@@ -126,7 +135,7 @@ impl Kind {
 
     /// Whether all kinds of faults strike in swarms.
     pub(super) fn is_harsh(self) -> bool {
-        matches!(self, Kind::Harsh | Kind::HarshMoving)
+        matches!(self, Kind::Harsh | Kind::HarshMoving | Kind::Repartition)
     }
 
     /// Fails a run that hardly exercised the situation that its kind targets.
@@ -139,6 +148,7 @@ impl Kind {
             Kind::Idle => ("partitions that rested when something broke", *records.rested.borrow(), PARKED),
             #[cfg(feature = "faults")]
             Kind::LateProposals => ("proposals lost", keystead::planted::proposals_lost(), LOST),
+            Kind::Repartition => ("splits and merges", repartition::committed(records), 1),
             Kind::Elastic => return elastic::too_little(records),
             _ => return None,
         };

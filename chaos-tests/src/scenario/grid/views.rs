@@ -85,6 +85,7 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
             future::select(Box::pin(peer), Box::pin(searches.then(|()| future::pending::<()>()))).map(drop)
         });
     }
+    super::repartition::start(&mut simulation, (seed, QUIET_FROM), &shape, &endpoints, &records);
     if !shape.removals.is_empty() {
         let (shape, endpoints, records) = given();
         simulation.client("operator", move |life| movement::remove(life, endpoints, 0, shape, records));

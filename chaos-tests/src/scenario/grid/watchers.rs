@@ -139,7 +139,7 @@ struct Watcher {
     slow_ms: u64,
     started: Instant,
     dice: Dice,
-    partitions: usize,
+    partitions: BTreeSet<PartitionId>,
     /// The values read after the run ended and before the markers from `first` on were written.
     read: Option<Finals>,
     /// Partitions that have delivered such a marker.
@@ -163,7 +163,7 @@ impl Watcher {
             slow_ms,
             started: Instant::now(),
             dice: Dice::new(seed, &life.name),
-            partitions: 0,
+            partitions: BTreeSet::new(),
             read: None,
             marked: BTreeSet::new(),
             first: 0,
@@ -194,7 +194,7 @@ impl Watcher {
             sleep(Duration::from_millis(self.dice.below(self.slow_ms))).await;
         }
         let message = self.watch.next().await?;
-        self.partitions = message.token.positions.len();
+        self.partitions = message.token.positions.iter().map(|(id, _)| *id).collect();
         Ok(message)
     }
 
@@ -215,10 +215,10 @@ impl Watcher {
     /// read. An abandoned write may take effect in between; the values are then read again. `last` gives the watcher's
     /// last event for a key.
     async fn ends(&mut self, records: &Records, last: impl Fn(&str) -> Option<Option<i64>>) -> Option<Finals> {
-        if !*records.judged.borrow() || self.partitions == 0 {
+        if !*records.judged.borrow() || self.partitions.is_empty() {
             return None;
         }
-        if self.read.is_some() && self.marked.len() == self.partitions {
+        if self.read.is_some() && self.marked.is_superset(&self.partitions) {
             let read = self.read.take()?;
             let moved = read.iter().any(|(key, value)| last(key).is_some_and(|last| last != *value));
             if !moved || self.rounds == ROUNDS {

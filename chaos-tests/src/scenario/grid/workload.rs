@@ -39,7 +39,7 @@ pub(super) fn lists() -> impl Iterator<Item = &'static str> {
 const PARTITION_KEY: &str = "p{";
 
 /// The key of a partition's list: the smallest number that lives there.
-pub(super) fn partition_key((first, last): (Slot, Slot)) -> String {
+fn partition_key((first, last): (Slot, Slot)) -> String {
     let lives_there = |number: &u32| (first..=last).contains(&slot_of(number.to_string().as_bytes()));
     let number = (0..u32::MAX).find(lives_there).unwrap_or_default();
     format!("{PARTITION_KEY}{number}}}")
@@ -47,8 +47,14 @@ pub(super) fn partition_key((first, last): (Slot, Slot)) -> String {
 
 /// The keys of all partitions' lists.
 pub(super) fn partition_keys(partitions: u32) -> Vec<String> {
-    let slots = |id: u32| ring::slot_range(PartitionId(id), partitions);
-    (0..partitions).map(slots).map(|range| partition_key((Slot(*range.start()), Slot(*range.end())))).collect()
+    partition_keys_in((Slot(0), Slot(u16::MAX)), partitions)
+}
+
+/// Those within these slots.
+pub(super) fn partition_keys_in((first, last): (Slot, Slot), partitions: u32) -> Vec<String> {
+    let all = (0..partitions).map(|id| ring::slot_range(PartitionId(id), partitions));
+    let all = all.map(|range| (Slot(*range.start()), Slot(*range.end())));
+    all.filter(|slots| first <= slots.0 && slots.1 <= last).map(partition_key).collect()
 }
 
 /// What a client does next.

@@ -64,6 +64,8 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
         "Cluster/RemoveMember" => (Grid(Admin), "member.remove"),
         "Cluster/DrainMember" => (Grid(Admin), "member.drain"),
         "Cluster/PauseRebalance" => (Grid(Admin), "rebalance.pause"),
+        "Partitioning/Show" => (Any, "grid.inspect"),
+        "Partitioning/Set" => (Grid(Admin), "grid.repartition"),
         "Cluster/Recover" => (Recovery, "grid.recover"),
 
         "Pipelines/List" => (Any, "pipeline.list"),

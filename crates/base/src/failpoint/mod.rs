@@ -64,6 +64,12 @@ pub const POINTS: &[&str] = &[
     // Staging a received snapshot, and moving its rows into the database.
     "landing-after-file",
     "landed-after-rows",
+    // A split or merge: in a child, in a parent, and in the meta group's leader.
+    "repartition-piece",
+    "repartition-before-seal",
+    "repartition-after-seal",
+    "repartition-before-commit",
+    "repartition-after-commit",
     // A snapshot, sent and received.
     "snapshot-before-piece",
     "snapshot-before-end",

@@ -34,6 +34,8 @@ pub enum Operation {
     Transaction(Transaction),
     /// A message between the partitions of a transaction.
     Step(Step),
+    /// A message of a split or merge. It is addressed to a group, and never follows its slot.
+    Repartition(Step),
 }
 
 impl Operation {
@@ -46,6 +48,7 @@ impl Operation {
             Operation::Table(op) => op.footprint(),
             Operation::Transaction(transaction) => transaction.footprint(),
             Operation::Step(step) => step.footprint(),
+            Operation::Repartition(step) => Footprint { name: "repartition_step", ..step.footprint() },
         }
     }
 
@@ -55,7 +58,7 @@ impl Operation {
             Operation::Basic(op) => Some(op),
             Operation::Redis(batch) => Some(batch.into_task()),
             Operation::Transaction(transaction) => Some(transaction.into_task()),
-            Operation::Table(_) | Operation::Step(_) => None,
+            Operation::Table(_) | Operation::Step(_) | Operation::Repartition(_) => None,
         }
     }
 
@@ -66,7 +69,7 @@ impl Operation {
 
     /// Whether it can be sent again without a session.
     pub fn is_idempotent(&self) -> bool {
-        matches!(self, Operation::Step(step) if !step.is_once) || self.is_read()
+        matches!(self, Operation::Step(step) | Operation::Repartition(step) if !step.is_once) || self.is_read()
     }
 
     /// Whether it runs user code in the executor's turn.
@@ -84,7 +87,7 @@ impl Operation {
         match self {
             Operation::Basic(op) => op.task_id(),
             Operation::Redis(batch) => Some(batch.id).filter(|id| *id != 0),
-            Operation::Table(_) | Operation::Transaction(_) | Operation::Step(_) => None,
+            Operation::Table(_) | Operation::Transaction(_) | Operation::Step(_) | Operation::Repartition(_) => None,
         }
     }
 }

@@ -39,7 +39,7 @@ pub use numbers::{MAX_ABANDONED_RANGES, NumberRange, Numbers, SlotSet};
 pub use reply::{Reply, ReplyBody, Served};
 pub use request::{AckLevel, Condition, Op, ReadLevel, Request, SessionStamp, Target, TaskPayload};
 pub use schema::{Schema, read_value, rewrite_value, write_value};
-pub use slot::{SLOTS, Slot, affinity_of, slot_of};
+pub use slot::{SLOTS, Slot, SlotRange, affinity_of, slot_of};
 pub use value::{KeyCodec, StoredValue, Value, ValueCodec};
 pub use watch::BIND_TOKENS;
 pub use watch::Origin;

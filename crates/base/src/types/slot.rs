@@ -4,6 +4,7 @@
 use crc::{CRC_16_XMODEM, Crc};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::RangeInclusive;
 
 /// Number of slots; a partition is a contiguous range of them.
 pub const SLOTS: u16 = 16384;
@@ -18,6 +19,82 @@ pub struct Slot(pub u16);
 impl fmt::Display for Slot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
+    }
+}
+
+/// Adjacent slots; at least one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct SlotRange {
+    /// The lowest.
+    pub first: Slot,
+    /// The highest.
+    pub last: Slot,
+}
+
+impl SlotRange {
+    /// Every slot.
+    pub const ALL: SlotRange = SlotRange::new(0, SLOTS - 1);
+
+    /// From the first slot to the last.
+    pub const fn new(first: u16, last: u16) -> Self {
+        SlotRange { first: Slot(first), last: Slot(last) }
+    }
+
+    /// One slot.
+    pub const fn only(slot: Slot) -> Self {
+        SlotRange { first: slot, last: slot }
+    }
+
+    /// Whether it has this slot.
+    #[inline]
+    pub fn contains(self, slot: Slot) -> bool {
+        self.first <= slot && slot <= self.last
+    }
+
+    /// The slots that both have.
+    pub fn intersect(self, other: SlotRange) -> Option<SlotRange> {
+        let (first, last) = (self.first.max(other.first), self.last.min(other.last));
+        (first <= last).then_some(SlotRange { first, last })
+    }
+
+    /// Whether both have some slot.
+    pub fn overlaps(self, other: SlotRange) -> bool {
+        self.intersect(other).is_some()
+    }
+
+    /// The numbers of its slots.
+    pub fn numbers(self) -> RangeInclusive<u16> {
+        self.first.0..=self.last.0
+    }
+
+    /// Its form in row keys: both slots, big-endian.
+    pub fn to_bytes(self) -> [u8; 4] {
+        let ([a, b], [c, d]) = (self.first.0.to_be_bytes(), self.last.0.to_be_bytes());
+        [a, b, c, d]
+    }
+
+    /// Reads the start of `bytes` as [`SlotRange::to_bytes`] wrote it.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let [a, b, c, d] = *bytes.first_chunk()?;
+        SlotRange::new(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])).intersect(SlotRange::ALL)
+    }
+}
+
+impl From<RangeInclusive<u16>> for SlotRange {
+    fn from(numbers: RangeInclusive<u16>) -> Self {
+        SlotRange::new(*numbers.start(), *numbers.end())
+    }
+}
+
+impl Default for SlotRange {
+    fn default() -> Self {
+        SlotRange::ALL
+    }
+}
+
+impl fmt::Display for SlotRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "slots {} to {}", self.first, self.last)
     }
 }
 

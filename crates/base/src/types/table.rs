@@ -1,7 +1,7 @@
 //! The operations behind SQL's tables. They belong to format version 3, and travel only between peers.
 
 use super::footprint::{Access, Argument, Footprint, Keys};
-use super::{Condition, MapId, Slot, Value, affinity_of, slot_of};
+use super::{Condition, MapId, Slot, SlotRange, Value, affinity_of, slot_of};
 use bytes::Bytes;
 use keystead_index::Search;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub enum Action {
     /// Takes this many numbers of a named sequence, which starts at 1. Replies with the first.
     Reserve(Bytes, u64),
     /// Searches an index in this slot's partition, at one moment.
-    Find(Slot, Search),
+    Find(SlotRange, Search),
     /// Writes those of a producer's rows that are new. Replies with its next number before and after.
     Push(Producer, Pushed),
     /// Copies entries to a [`shard_beside`] the Redis stream with this map and key. Replies with 0 once the table has all
@@ -122,9 +122,9 @@ impl TableOp {
                 ("append_rows", Keys::SlotOf(shard), values.iter().map(|value| value.data.len()).sum())
             }
             Action::Reserve(name, _) => ("reserve_numbers", Keys::Slot(slot_of(name)), name.len()),
-            Action::Find(slot, search) => {
+            Action::Find(slots, search) => {
                 let bytes = search.ranges.iter().map(|range| range.from.len() + range.to.len()).sum();
-                ("find_rows", Keys::Slot(*slot), bytes)
+                ("find_rows", Keys::Slot(slots.first), bytes)
             }
             Action::Push(_, Pushed::Append(shard, _, values)) => {
                 ("push_rows", Keys::SlotOf(shard), values.iter().map(|value| value.data.len()).sum())
@@ -196,8 +196,8 @@ mod tests {
         let actions: [(Action, &[u8]); 6] = [
             (Action::Mirror("s".into(), MapId(4), "k".into()), b"\xa6Mirror\x93\xc4\x01s\x04\xc4\x01k"),
             (
-                Action::Find(Slot(3), search),
-                b"\xa4Find\x92\x03\x84\xa5index\x09\xa6ranges\x91\x82\xa4from\xc4\0\xa2to\xc4\x01\x02\
+                Action::Find(SlotRange::new(3, 4), search),
+                b"\xa4Find\x92\x82\xa5first\x03\xa4last\x04\x84\xa5index\x09\xa6ranges\x91\x82\xa4from\xc4\0\xa2to\xc4\x01\x02\
                   \xadis_descending\xc3\xa3top\xc0",
             ),
             (

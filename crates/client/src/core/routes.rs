@@ -116,6 +116,8 @@ impl Routes {
     /// partition than the slot's if the peers route the map differently from the client.
     pub(super) fn answered(&mut self, slot: Slot, by: &Peer, term: u64, now: Instant) {
         let Some(range) = self.range_of(slot).map(|at| &mut self.ranges[at]) else { return };
+        // A placement's terms have the generation of the partitions in their upper half, and those of replies do not.
+        let term = range.term >> 32 << 32 | term;
         if term > range.term {
             range.leader = Some(by.clone());
             range.observed_term = Some((term, now + OBSERVED_TERM_TTL));

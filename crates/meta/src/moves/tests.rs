@@ -7,6 +7,7 @@ use super::super::testing::{Rows, member};
 use super::super::{formed, member_change};
 use super::*;
 use keystead_base::error::Code;
+use keystead_base::types::PartitionId;
 
 #[cfg(test)]
 mod away;

@@ -26,6 +26,7 @@ fn pipeline(name: &str) -> PipelineRow {
         state_versions: Default::default(),
         restore: None,
         checkpoints: None,
+        shards: None,
         extra: Extra::new(),
     }
 }

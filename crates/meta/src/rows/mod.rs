@@ -47,6 +47,23 @@ pub struct PlacementRow {
 }
 
 impl PlacementRow {
+    /// The row of a group that has yet to be initialized with these voters.
+    pub(crate) fn first(group: GroupId, replicas: Vec<(ReplicaId, NodeId)>) -> Self {
+        PlacementRow {
+            group,
+            version: 1,
+            replicas,
+            learners: Vec::new(),
+            leaving: Vec::new(),
+            lead: None,
+            switching: false,
+            why: None,
+            formed: false,
+            founded_from: None,
+            extra: Extra::new(),
+        }
+    }
+
     /// Whether a partition's replicas are being replaced.
     pub fn is_moving(&self) -> bool {
         self.group != GroupId::META && !(self.learners.is_empty() && self.leaving.is_empty())

@@ -107,6 +107,20 @@ fn readings(node: &Node) -> Vec<Reading> {
         ("moves_ended", "Moves completed by this peer as the partition's leader", movement.ended.load(Relaxed), true),
         ("moves_abandoned", "Moves abandoned by this peer", movement.abandoned.load(Relaxed), true),
         ("moves_paused", "1 while rebalancing is paused", u64::from(view.pause.is_some()), false),
+        ("partitions", "Partitions of the grid", u64::from(view.partitions()), false),
+        ("partition_changes", "Splits and merges in progress", view.pending_changes().len() as u64, false),
+        (
+            "partition_changes_committed",
+            "Splits and merges completed by this peer as the meta group's leader",
+            node.repartitions.committed.load(Relaxed),
+            true,
+        ),
+        (
+            "partition_changes_abandoned",
+            "Splits and merges abandoned by this peer",
+            node.repartitions.abandoned.load(Relaxed),
+            true,
+        ),
         ("snapshots_sent", "Outgoing snapshot transfers in progress", sent.len() as u64, false),
         (
             "snapshot_bytes_left",

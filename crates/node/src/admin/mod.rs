@@ -3,6 +3,7 @@
 pub(crate) mod clock_watch;
 pub(crate) mod doctor;
 pub(crate) mod metrics;
+mod partitioning;
 pub(crate) mod pipeline_metrics;
 pub(crate) mod preview;
 pub(crate) mod rebalance;

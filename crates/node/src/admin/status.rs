@@ -12,6 +12,7 @@ use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId, PartitionId, ReplicaId, affinity_of, slot_of};
+use keystead_meta::partitions::Range;
 use keystead_meta::ring;
 use keystead_meta::{MemberIntent, PlacementRow, TaskMark};
 use keystead_net::peer::{AddressBook, Lane, PeerTransport};
@@ -82,7 +83,7 @@ impl Status {
     }
 
     /// The status of all live members. Members that do not respond are omitted.
-    async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
+    pub(super) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
         let me = self.directory.me();
         let view = self.directory.view();
         let others = view.members.keys().copied().filter(|node| *node != me && self.directory.is_alive(*node));
@@ -117,8 +118,7 @@ impl Status {
         let mut tick = clock::interval(FOLLOW);
         loop {
             tick.tick().await;
-            let partitions = self.directory.view().partitions();
-            if (0..partitions).any(|id| self.hosting.get(PartitionId(id).group()).is_none()) {
+            if self.directory.view().ranges().iter().any(|range| self.hosting.get(range.id.group()).is_none()) {
                 self.gather().await;
             }
         }
@@ -142,8 +142,9 @@ impl Status {
         for (node, row) in &view.members {
             let row = &row.row;
             let gossip = live.get(node);
-            let led = leaders.iter().filter(|(group, (_, leader, _))| **group != GroupId::META && leader == node);
-            let held = view.held_by(*node).filter(|(group, _)| *group != GroupId::META);
+            let serves = |group: GroupId| group.partition().is_some_and(|id| view.is_current(id));
+            let led = leaders.iter().filter(|(group, (_, leader, _))| serves(**group) && leader == node);
+            let held = view.held_by(*node).filter(|(group, _)| serves(*group));
             let alive = self.directory.is_alive(*node);
             members.push(MemberInfo {
                 name: row.name.clone(),
@@ -193,8 +194,8 @@ impl Status {
         let wanted = view.grid.as_ref().map(|grid| grid.row.replicas).ok_or_else(not_ready)?;
         let reports = self.gather().await;
         let leaders = leaders(&reports);
-        let info = |id: PartitionId| {
-            let slots = ring::slot_range(id, view.partitions());
+        let info = |range: &Range| {
+            let (id, slots) = (range.id, range.slots().numbers());
             let leader = leaders.get(&id.group());
             let row = view.placement_of(id.group());
             let replicas = view.replicas(id.group());
@@ -215,7 +216,7 @@ impl Status {
                 parked: leader_report.is_some_and(|report| report.parked),
             }
         };
-        Ok((0..view.partitions()).map(|id| info(PartitionId(id))).collect())
+        Ok(view.ranges().iter().map(info).collect())
     }
 
     /// The rebalancing status.
@@ -241,17 +242,17 @@ impl Status {
     /// The leaders of all partitions, as known to this peer.
     pub fn placement(&self) -> PlacementTable {
         let view = self.directory.view();
-        let row = |id: u32| {
-            let group = PartitionId(id).group();
-            let first = *ring::slot_range(PartitionId(id), view.partitions()).start();
+        let row = |range: &Range| {
+            let (group, first) = (range.id.group(), range.slots().first.0);
             let leader = self.router.leader_of(group).and_then(|node| self.directory.address_of(node));
             let term = self.hosting.get(group).map_or(0, |hosted| hosted.leadership().term);
-            (first, leader.unwrap_or_default(), term)
+            // Released clients compare the terms at one position of the table, whichever partition is there.
+            (first, leader.unwrap_or_default(), view.generation() << 32 | term)
         };
         PlacementTable {
             grid: self.directory.record().map(|record| record.grid).unwrap_or_default(),
             version: view.version,
-            partitions: (0..view.partitions()).map(row).collect(),
+            partitions: view.ranges().iter().map(row).collect(),
         }
     }
 
@@ -262,9 +263,10 @@ impl Status {
     pub async fn explain(&self, key: Bytes, affinity: Option<Bytes>) -> Result<Explanation> {
         let deciding = affinity.clone().unwrap_or_else(|| Bytes::copy_from_slice(affinity_of(&key)));
         let slot = slot_of(&deciding);
-        let id = self.directory.view().partition_of(slot).ok_or_else(not_ready)?;
-        let partitions = self.partitions().await?;
-        let partition = partitions.into_iter().find(|partition| partition.id == id).ok_or_else(not_ready)?;
+        let mut partitions = (0..).map(PartitionId).zip(self.partitions().await?);
+        let (position, partition) =
+            partitions.find(|(_, partition)| partition.last_slot >= slot.0).ok_or_else(not_ready)?;
+        let id = partition.id;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let mut why = vec![
             match (&affinity, deciding.len() == key.len()) {
@@ -277,7 +279,14 @@ impl Status {
         ];
         let view = self.directory.view();
         let replicas = view.grid.as_ref().map_or(1, |grid| grid.row.replicas);
-        why.extend(ring::why(&view.ring_nodes(), replicas, &view.table(), id, |node| self.directory.name_of(node)));
+        let placed =
+            ring::why(&view.ring_nodes(), replicas, &view.table(), position, |node| self.directory.name_of(node));
+        // The ring knows partitions by their position.
+        why.extend(
+            placed
+                .into_iter()
+                .map(|it| it.replace(&format!("for partition {position}"), &format!("for partition {id}"))),
+        );
         if partition.under_replicated > 0 {
             why.push(format!("replicas that are missing or unreachable: {}", partition.under_replicated));
         }

@@ -4,6 +4,7 @@
 use super::identity::Identity;
 use crate::replicas::rollback::History;
 use keystead_base::error::{Code, Error};
+use keystead_base::planted::{Bug, planted};
 use keystead_base::types::transaction::{Task, Transaction};
 use keystead_base::types::{
     Command, GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Operation, ReplicaId, ValueCodec,
@@ -11,7 +12,8 @@ use keystead_base::types::{
 use keystead_meta::{BootstrapRecord, MemberRow, MetaView};
 use keystead_net::membership::{Gossip, LivePeers};
 use keystead_net::peer::{AddressBook, PeerIdentity};
-use keystead_partition::{MapCopies, MapCopy, MapDirectory};
+use keystead_partition::{MapCopies, MapCopy, MapDirectory, Standing};
+use keystead_repartition::Courier;
 use keystead_transactions::Links;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -39,6 +41,8 @@ pub struct Directory {
     identity: RwLock<Identity>,
     gossip: OnceLock<Arc<dyn Gossip>>,
     view: watch::Sender<Arc<MetaView>>,
+    /// Changes with `view`, for the layers that do not know its type.
+    view_changed: watch::Sender<()>,
     copies: MapCopies,
     /// The index up to which `view` reflects the meta group's log.
     reflected: watch::Sender<u64>,
@@ -56,6 +60,7 @@ pub struct Directory {
     pub(crate) version_wanted: Notify,
     /// Set once the router exists.
     pub(crate) links: OnceLock<Arc<dyn Links>>,
+    pub(crate) courier: OnceLock<Arc<dyn Courier>>,
 }
 
 impl Directory {
@@ -67,7 +72,9 @@ impl Directory {
             identity: RwLock::new(identity),
             gossip: OnceLock::new(),
             links: OnceLock::new(),
+            courier: OnceLock::new(),
             view,
+            view_changed: watch::Sender::new(()),
             copies: MapCopies::default(),
             reflected: watch::Sender::new(0),
             trouble: RwLock::default(),
@@ -225,6 +232,7 @@ impl Directory {
     /// Publishes newer metadata.
     pub fn set_view(&self, view: MetaView) {
         self.view.send_replace(Arc::new(view));
+        self.view_changed.send_replace(());
     }
 
     /// The local copies of replicated maps.
@@ -338,8 +346,36 @@ impl MapDirectory for Directory {
     }
 
     fn slots_of(&self, group: GroupId) -> Option<RangeInclusive<u16>> {
-        let partitions = self.view.borrow().grid.as_ref()?.row.partitions;
-        Some(keystead_meta::ring::slot_range(group.partition()?, partitions))
+        Some(self.view.borrow().range_of(group.partition()?)?.slots().numbers())
+    }
+
+    fn count_of(&self, group: GroupId) -> u32 {
+        group.partition().and_then(|id| self.view.borrow().range_of(id)).map_or(1, |range| range.count)
+    }
+
+    fn is_child(&self, group: GroupId) -> bool {
+        group.partition().is_some_and(|id| self.view.borrow().is_child(id))
+    }
+
+    fn standing(&self, group: GroupId, seal: Option<u64>) -> Standing {
+        // One view answers all questions: a newer one may have ended the change by retiring this partition.
+        let view = self.view();
+        let is_older = |change: &u64| view.replica_ids.as_ref().is_none_or(|ids| ids.row.next <= *change);
+        match seal.filter(|change| !view.has_ended(*change)) {
+            _ if view.is_retired(group) => Standing::Retired,
+            _ if group.partition().is_some_and(|id| !view.is_current(id)) => Standing::Filling,
+            Some(change) if planted(Bug::UnsealStaleView) && is_older(&change) => Standing::Open,
+            Some(change) => Standing::Sealed(change),
+            None => Standing::Open,
+        }
+    }
+
+    fn changes(&self) -> Option<watch::Receiver<()>> {
+        Some(self.view_changed.subscribe())
+    }
+
+    fn courier(&self) -> Option<Arc<dyn Courier>> {
+        self.courier.get().cloned()
     }
 
     fn links(&self) -> Option<Arc<dyn Links>> {
@@ -351,6 +387,6 @@ impl MapDirectory for Directory {
     }
 
     fn partitions(&self) -> u32 {
-        self.view.borrow().grid.as_ref().map_or(1, |grid| grid.row.partitions)
+        self.view.borrow().partitions().max(1)
     }
 }

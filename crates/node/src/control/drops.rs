@@ -11,11 +11,9 @@ use crate::routing::router::Router;
 use futures::stream::{self, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Error, Result};
-use keystead_base::types::{
-    AckLevel, Command, GroupId, MapDescriptor, MapId, Op, PartitionId, ReadLevel, ReplyBody, Slot,
-};
+use keystead_base::types::{AckLevel, Command, GroupId, MapDescriptor, MapId, Op, ReadLevel, ReplyBody};
 use keystead_meta as meta;
-use keystead_meta::ring;
+use keystead_meta::partitions::Range;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,9 +61,14 @@ impl Drops {
             _ => Ok(((), Vec::new())),
         };
         self.meta_store.change(plan).await?;
-        let marked = self.in_all_partitions(|partition| self.delete_chunk(known.id, partition)).await;
-        let pending = marked.iter().filter(|outcome| outcome.is_err()).count();
-        Ok((known, pending as u32))
+        loop {
+            let generation = self.directory.view().generation();
+            let marked = self.in_all_partitions(|partition| self.delete_chunk(known.id, partition)).await;
+            let pending = marked.iter().filter(|outcome| outcome.is_err()).count();
+            if pending == 0 || generation == self.directory.view().generation() {
+                return Ok((known, pending as u32));
+            }
+        }
     }
 
     /// Deletes the remaining entries of dropped maps. Runs for the lifetime of the node.
@@ -119,7 +122,7 @@ impl Drops {
         }
     }
 
-    async fn delete_in(&self, map: MapId, partition: PartitionId) -> Result<u64> {
+    async fn delete_in(&self, map: MapId, partition: Range) -> Result<u64> {
         let mut all = 0;
         loop {
             let (deleted, more) = self.delete_chunk(map, partition).await?;
@@ -131,18 +134,17 @@ impl Drops {
         }
     }
 
-    async fn in_all_partitions<T, F>(&self, ask: impl Fn(PartitionId) -> F) -> Vec<Result<T>>
+    async fn in_all_partitions<T, F>(&self, ask: impl Fn(Range) -> F) -> Vec<Result<T>>
     where
         F: Future<Output = Result<T>>,
     {
-        let partitions = self.directory.view().partitions();
-        let asked: Vec<F> = (0..partitions).map(|partition| ask(PartitionId(partition))).collect();
+        let asked: Vec<F> = self.directory.view().ranges().iter().copied().map(ask).collect();
         stream::iter(asked).buffered(MAX_CONCURRENT).collect().await
     }
 
     /// Deletes one chunk in one partition. Returns the number of deleted entries and whether more remain.
-    async fn delete_chunk(&self, map: MapId, partition: PartitionId) -> Result<(u64, bool)> {
-        let slot = Slot(*ring::slot_range(partition, self.directory.view().partitions()).start());
+    async fn delete_chunk(&self, map: MapId, partition: Range) -> Result<(u64, bool)> {
+        let slot = partition.slots().first;
         let request = Command {
             affinity: None,
             op: Op::Forget { map, slot, limit: CHUNK_ENTRIES }.into(),
@@ -152,7 +154,7 @@ impl Drops {
             deadline_ms: CHUNK_TIMEOUT.as_millis() as u32,
         };
         let expires = Instant::now() + CHUNK_TIMEOUT;
-        let reply = self.router.execute_in(partition.group(), request, None, 0, expires).await?;
+        let reply = self.router.execute_in(partition.id.group(), request, None, 0, expires).await?;
         match reply.body {
             ReplyBody::Cleared { deleted, next } => Ok((deleted, next.is_some())),
             _ => Err(Error::internal("unexpected response type for a deletion")),

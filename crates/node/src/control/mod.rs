@@ -5,5 +5,6 @@ pub(crate) mod meta_store;
 pub(crate) mod movement;
 pub(crate) mod reconcile;
 pub(crate) mod recovery;
+pub(crate) mod repartition;
 pub(crate) mod throttle;
 pub(crate) mod users;

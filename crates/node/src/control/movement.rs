@@ -217,6 +217,12 @@ impl Movement {
         memory.unreachable_since.iter().map(|(node, since)| (*node, since.elapsed())).collect()
     }
 
+    /// The members' liveness, if it has been stable long enough to plan on. Only for the meta group's leader.
+    pub(crate) fn settled_liveness(&self, view: &MetaView, status: &GroupStatus) -> Option<Liveness> {
+        let (liveness, settled) = self.observe(view, status);
+        settled.then_some(liveness)
+    }
+
     /// Records the current members and their liveness.
     pub fn note_members(&self, status: &GroupStatus) {
         self.observe(&self.directory.view(), status);

@@ -134,7 +134,9 @@ impl Core {
         let (directory, transport) = (hosting.parts.directory.clone(), hosting.parts.transport.clone());
         let router = Arc::new(Router::new(hosting.clone(), directory.clone()));
         let meta_store = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
-        let links = directory.links.get_or_init(|| Arc::new(RouterLinks::new(&router, &meta_store))).clone();
+        let links = Arc::new(RouterLinks::new(&router, &meta_store));
+        directory.links.get_or_init(|| links.clone());
+        directory.courier.get_or_init(|| links.clone());
         Core { parts, identity_file, address, directory, transport, hosting, router, meta_store, links }
     }
 
@@ -181,6 +183,7 @@ impl Core {
             recovery,
             stop,
             tables: Default::default(),
+            repartitions: Arc::default(),
             myself: myself.clone(),
             ended: watch::Sender::new(None),
             tasks: Mutex::default(),

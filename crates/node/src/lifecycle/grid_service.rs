@@ -28,6 +28,7 @@ use keystead_base::types::{
 use keystead_meta::{self as meta, MemberIntent, Preview, WhatIf};
 use keystead_partition::compute::ResultMap;
 use keystead_partition::executor::StreamReply;
+use keystead_wire::report::Partitioning;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -105,11 +106,13 @@ impl ComputeService for Node {
     }
 
     async fn jobs(&self) -> Result<Vec<JobInfo>> {
-        let partitions = broadcast::partitions(self)?;
         let list = |(partition, _): broadcast::PartitionSlots| {
             self.jobs.step(partition.group(), JobId::default(), JobStep::List)
         };
-        let lists = futures::future::try_join_all(partitions.into_iter().map(list)).await;
+        let all = self.router.with_partitions(|view| async move {
+            futures::future::try_join_all(broadcast::partitions(&view)?.into_iter().map(list)).await
+        });
+        let lists = all.await;
         let lists = lists.map_err(|error| self.router.for_clients(error))?;
         let jobs = |list| match list {
             ReplyBody::Jobs(jobs) => jobs,
@@ -253,6 +256,19 @@ impl GridService for Node {
 
     async fn rebalance(&self) -> Result<RebalanceInfo> {
         Ok(self.status.rebalance().await)
+    }
+
+    async fn partitioning(&self) -> Result<Partitioning> {
+        self.meta_store.refresh().await;
+        Ok(self.status.partitioning().await)
+    }
+
+    async fn set_partitions(&self, count: Option<u32>) -> Result<Partitioning> {
+        self.meta_store.catch_up().await.map_err(|error| self.router.for_clients(error))?;
+        let plan = |view: &meta::MetaView| Ok(((), meta::partitions::set_count(view, count)?));
+        self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))?;
+        tracing::info!(?count, "the number of partitions was set");
+        Ok(self.status.partitioning().await)
     }
 
     async fn pause(&self, wanted: Option<(String, bool)>) -> Result<Option<PauseInfo>> {

@@ -77,6 +77,7 @@ pub struct Node {
     pub(crate) housekeeper: Arc<Housekeeper>,
     pub(crate) clock_watch: Arc<ClockWatch>,
     pub(crate) movement: Arc<Movement>,
+    pub(crate) repartitions: Arc<crate::control::repartition::RepartitionStats>,
     pub(crate) doctor: Arc<Doctor>,
     pub stats: Arc<Stats>,
     #[doc(hidden)]

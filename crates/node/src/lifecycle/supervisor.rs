@@ -5,6 +5,7 @@ use super::catching_up::CatchingUp;
 use super::node::Node;
 use crate::control::drops::Drops;
 use crate::control::reconcile::Reconciler;
+use crate::control::repartition::Repartitioner;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, ReplicaId};
@@ -74,6 +75,13 @@ impl Node {
         self.keep(clock::spawn(async move { crate::tasks::pipelines::enforce_version(&hosting).await }));
         let metadata = self.meta_store.clone();
         self.keep(clock::spawn(async move { crate::tasks::pipelines::raise_version_on_request(&metadata).await }));
+        let repartitioner = Arc::new(Repartitioner {
+            meta_store: self.meta_store.clone(),
+            movement: self.movement.clone(),
+            status: self.status.clone(),
+            stats: self.repartitions.clone(),
+        });
+        self.keep(clock::spawn(repartitioner.work()));
         let drops = self.drops();
         self.keep(clock::spawn(async move { drops.work().await }));
         let status = self.status.clone();

@@ -13,9 +13,9 @@ use keystead_base::clock::{self, Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
 use keystead_base::types::{
-    Command, Op, Operation, PartitionId, ReplyBody, SessionId, SessionStamp, Slot, redis, transaction,
+    Command, Op, Operation, ReplyBody, SessionId, SessionStamp, Slot, SlotRange, redis, transaction,
 };
-use keystead_meta::ring;
+use keystead_meta::MetaView;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
 use keystead_resp::reply::Reply;
@@ -101,16 +101,26 @@ impl Lane {
 }
 
 /// The lanes of one partition.
-pub(super) struct Lanes {
+struct Lanes {
     /// The session of database 0. Those of the others follow it.
     session: u64,
     /// For each database: for reads, and for writes.
     lanes: [[Mutex<Lane>; 2]; redis::DATABASES as usize],
 }
 
-impl Lanes {
-    pub(super) fn new(random: &dyn Random) -> Self {
-        Lanes { session: random.next_u64(), lanes: Default::default() }
+/// The lanes for one generation of partitions. After a split, a child defers the units of its siblings.
+pub(super) struct LaneTable {
+    pub(super) generation: u64,
+    partitions: Vec<SlotRange>,
+    /// For each partition, for units that span slots, and for those that each partition defers.
+    all: Vec<Lanes>,
+}
+
+impl LaneTable {
+    pub(super) fn new(view: &MetaView, random: &dyn Random) -> Self {
+        let partitions = Vec::from_iter(view.ranges().iter().map(|range| range.slots()));
+        let lanes = |_| Lanes { session: random.next_u64(), lanes: Default::default() };
+        LaneTable { generation: view.generation(), all: (0..=2 * partitions.len()).map(lanes).collect(), partitions }
     }
 }
 
@@ -129,16 +139,16 @@ impl Server {
         units: Vec<Unit>,
         in_order: bool,
     ) -> Option<Vec<Answer>> {
-        let lanes = match self.prepared(database).await {
-            Ok(lanes) => lanes,
+        let table = match self.prepared(database).await {
+            Ok(table) => table,
             Err(error) => return Some(vec![Answer::error(error_text(&error)); units.len()]),
         };
         *lock(&round.state) =
             Gathered { answers: vec![Answer::default(); units.len()], missing: units.len(), bytes: 0 };
-        let partitions = lanes.len() / 2;
+        let (lanes, partitions) = (&table.all, table.partitions.len());
         let partition_of = |unit: &Unit| match in_order {
             true => partitions,
-            false => ring::partition_of(Slot(unit.slot.unwrap_or(0)), partitions as u32).0 as usize,
+            false => table.partitions.partition_point(|slots| slots.last.0 < unit.slot.unwrap_or(0)),
         };
         let mut routed: Vec<_> =
             units.into_iter().enumerate().map(|(at, unit)| (partition_of(&unit), at, unit)).collect();
@@ -156,7 +166,7 @@ impl Server {
             lane.queue.push_back((first, round.clone(), at));
             lane.queue.extend(units.map(|(_, at, unit)| (unit, round.clone(), at)));
             if !std::mem::replace(&mut lane.is_active, true) {
-                self.start_draining(partition, database, writes);
+                self.start_draining(&table, partition, database, writes);
             }
         }
         while lock(&round.state).missing > 0 {
@@ -181,13 +191,13 @@ impl Server {
         is_string
     }
 
-    fn start_draining(self: &Arc<Self>, partition: usize, database: u8, writes: bool) {
-        clock::spawn(self.clone().drain(partition, database, writes));
+    fn start_draining(self: &Arc<Self>, table: &Arc<LaneTable>, partition: usize, database: u8, writes: bool) {
+        clock::spawn(self.clone().drain(table.clone(), partition, database, writes));
     }
 
     /// Sends a lane's batches until it is empty.
-    async fn drain(self: Arc<Self>, partition: usize, database: u8, writes: bool) {
-        let Some(all) = self.lanes.get() else { return };
+    async fn drain(self: Arc<Self>, table: Arc<LaneTable>, partition: usize, database: u8, writes: bool) {
+        let all = &table.all;
         let lane = &all[partition].lanes[usize::from(database)][usize::from(writes)];
         let (session, mut missing_since) = (SessionId(all[partition].session.wrapping_add(database.into())), None);
         let partitions = all.len() / 2;
@@ -219,11 +229,8 @@ impl Server {
                 (count, lane.batches, lane.queue.front().and_then(|(unit, ..)| unit.slot))
             };
             // A scope of one slot has the leader keep the order of the units.
-            let slots = match partition < partitions {
-                true => ring::slot_range(PartitionId(partition as u32), partitions as u32),
-                false => first.unwrap_or(0)..=first.unwrap_or(0),
-            };
-            let (scope, units) = (Scope::Slots(Slot(*slots.start()), Slot(*slots.end())), redis::payload(encoded));
+            let slots = table.partitions.get(partition).copied().unwrap_or(SlotRange::only(Slot(first.unwrap_or(0))));
+            let (scope, units) = (Scope::Slots(slots.first, slots.last), redis::payload(encoded));
             let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id: 0 }));
             // Every earlier batch is answered or abandoned, so its partition refuses a late copy after this one.
             batch.stamp = writes.then(|| {
@@ -244,7 +251,7 @@ impl Server {
                             lock(&all[partitions + 1 + partition].lanes[usize::from(database)][usize::from(writes)]);
                         second.queue.extend(deferred);
                         if !std::mem::replace(&mut second.is_active, true) {
-                            self.start_draining(partitions + 1 + partition, database, writes);
+                            self.start_draining(&table, partitions + 1 + partition, database, writes);
                         }
                     }
                 }

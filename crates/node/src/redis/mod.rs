@@ -13,7 +13,7 @@ pub use dispatch::decode_answers;
 pub(crate) use peers::Peers;
 
 use super::{GridService, Node};
-use dispatch::{Lanes, lock};
+use dispatch::{LaneTable, lock};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
@@ -21,7 +21,7 @@ use keystead_base::types::{MapSpec, redis, transaction};
 use keystead_meta::pipelines::activate;
 use keystead_net::{Listener, next_connection};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
@@ -39,8 +39,8 @@ struct Server {
     port: u16,
     started: Instant,
     connections: AtomicUsize,
-    /// For each partition, for units that span slots, and for those that each partition defers. Set once the grid is known.
-    lanes: OnceLock<Vec<Lanes>>,
+    /// Those of the newest partitions.
+    lanes: Mutex<Option<Arc<LaneTable>>>,
     preparing: tokio::sync::Mutex<()>,
     /// When the settings were last read.
     refreshed: Mutex<Option<Instant>>,
@@ -52,7 +52,7 @@ struct Server {
 pub fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: CancellationToken) {
     let address = listener.local_addr();
     let port = node.redis.listen_at(&address);
-    let (started, connections, lanes, preparing) = (Instant::now(), 0.into(), OnceLock::new(), Default::default());
+    let (started, connections, lanes, preparing) = (Instant::now(), 0.into(), Mutex::default(), Default::default());
     let (refreshed, run_id) = (Mutex::default(), node.hosting.parts.ports.random.next_u64());
     let server = Arc::new(Server { node, port, started, connections, lanes, preparing, refreshed, run_id });
     clock::spawn(stop.clone().run_until_cancelled_owned(server.clone().keep_up()));
@@ -104,7 +104,7 @@ impl Server {
 
     /// The lanes, once the grid has the format version and the maps that Redis commands need. The first command sees to
     /// both, so a listener that is never used changes nothing.
-    async fn prepared(&self, database: u8) -> Result<&[Lanes]> {
+    async fn prepared(&self, database: u8) -> Result<Arc<LaneTable>> {
         let is_prepared = || {
             let view = self.node.directory.view();
             view.active_version() >= redis::FORMAT_VERSION
@@ -128,9 +128,10 @@ impl Server {
             return Err(name_is_taken(&redis::map_of(database)));
         }
         let random = &*self.node.hosting.parts.ports.random;
-        Ok(self
-            .lanes
-            .get_or_init(|| (0..=2 * self.node.directory.view().partitions()).map(|_| Lanes::new(random)).collect()))
+        let (view, mut lanes) = (self.node.directory.view(), lock(&self.lanes));
+        // A connection waits for its units before it sends more, so it can change to other lanes between rounds.
+        lanes.take_if(|lanes| lanes.generation < view.generation());
+        Ok(lanes.get_or_insert_with(|| Arc::new(LaneTable::new(&view, random))).clone())
     }
 
     /// Whether every leader runs units that span slots. With `enable`, the grid's format version is raised for that.

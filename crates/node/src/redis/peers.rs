@@ -12,7 +12,6 @@ use futures::future::join_all;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId, PartitionId, Slot, StoredValue, redis, transaction};
-use keystead_meta::ring;
 use keystead_net::peer::{Lane, LongCall};
 use keystead_partition::rows;
 use keystead_resp::hub::{Found, Hub, Query};
@@ -148,7 +147,7 @@ impl Peers {
         });
         let leads =
             |id: &u32| self.hosting.get(PartitionId(*id).group()).is_some_and(|hosted| hosted.leadership().is_me);
-        (listener, (0..view.partitions()).filter(leads).collect())
+        (listener, view.ranges().iter().map(|range| range.id.0).filter(leads).collect())
     }
 
     /// A partition whose leader is unknown or has no listener is listed with this peer, which forwards to it.
@@ -167,9 +166,8 @@ impl Peers {
         }
         *lock(&self.addresses) = addresses;
         let mut ranges: Vec<(u16, u16, usize)> = Vec::new();
-        for id in 0..view.partitions() {
-            let (slots, owner) =
-                (ring::slot_range(PartitionId(id), view.partitions()), owners.get(&id).copied().unwrap_or(0));
+        for range in view.ranges().iter() {
+            let (slots, owner) = (range.slots().numbers(), owners.get(&range.id.0).copied().unwrap_or(0));
             let first = ranges.pop_if(|last| last.2 == owner).map_or(*slots.start(), |last| last.0);
             ranges.push((first, *slots.end(), owner));
         }
@@ -223,6 +221,7 @@ impl Peers {
         let hosted = self.group_of(slot).and_then(|group| self.hosting.get(group)).ok_or_else(not_leader)?;
         let rows: Vec<Bytes> = keys.iter().map(|key| rows::map_row(Slot(slot), map, key)).collect();
         let (mut applied, deadline) = (hosted.state.applied_index(), Instant::now() + POLL);
+        let mut view = self.router.directory().watch_view();
         while hosted.leadership().is_me {
             for row in &rows {
                 if hosted
@@ -235,7 +234,12 @@ impl Peers {
                     return Ok(true);
                 }
             }
-            if !matches!(clock::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
+            let has_applied = tokio::select! {
+                biased;
+                changed = clock::timeout_at(deadline, applied.changed()) => matches!(changed, Ok(Ok(()))),
+                () = async { drop(view.wait_for(|view| view.is_retired(hosted.group.id())).await) } => false,
+            };
+            if !has_applied {
                 return Ok(false);
             }
         }

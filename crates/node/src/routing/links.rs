@@ -1,16 +1,17 @@
-//! Carries the steps of transactions from a partition's executor to the leaders of other partitions.
+//! Carries the steps of transactions, splits and merges to the leaders of other partitions.
 
 use super::router::{Router, removal_as_shutdown};
 use crate::control::meta_store::MetaStore;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use keystead_base::clock;
+use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::repeated_step;
 use keystead_base::types::transaction::{FORMAT_VERSION, Step};
-use keystead_base::types::{Command, Operation, PartitionId, ReplyBody, Slot};
+use keystead_base::types::{Command, Operation, PartitionId, Reply, ReplyBody, Slot, SlotRange};
+use keystead_meta::MetaView;
 use keystead_meta::pipelines::activate;
-use keystead_meta::{MetaView, ring};
+use keystead_repartition::Courier;
 use keystead_transactions::{Links, Stats, stored};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -38,15 +39,38 @@ fn stopping() -> Error {
     Error::new(Code::ShuttingDown, "the peer is shutting down")
 }
 
+fn content_of(reply: Result<Reply>) -> Result<Bytes> {
+    match reply.map_err(removal_as_shutdown)?.body {
+        ReplyBody::Task(reply) => Ok(reply.data),
+        _ => Err(Error::internal("a step has a reply of another kind")),
+    }
+}
+
+impl Courier for RouterLinks {
+    fn send(&self, partition: PartitionId, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
+        let (router, request) = (self.router.upgrade(), Command::new(Operation::Repartition(step), within));
+        let send = async move |router: Option<Arc<Router>>, request| {
+            let router = router.ok_or_else(stopping)?;
+            content_of(router.execute_in(partition.group(), request, None, 0, Instant::now() + within).await)
+        };
+        if repeated_step() {
+            let (router, copy) = (self.router.clone(), request.clone());
+            clock::spawn(async move {
+                clock::sleep(REPEATED_AFTER).await;
+                send(router.upgrade(), copy).await
+            });
+        }
+        Box::pin(async move { send(router, request).await })
+    }
+}
+
 impl Links for RouterLinks {
-    fn partition_of(&self, slot: Slot) -> Slot {
-        let partitions = self.view.borrow().partitions();
-        Slot(*ring::slot_range(ring::partition_of(slot, partitions), partitions).start())
+    fn partition_of(&self, slot: Slot) -> SlotRange {
+        self.view.borrow().range_at(slot).map_or(SlotRange::ALL, |range| range.slots())
     }
 
-    fn partitions(&self) -> Vec<Slot> {
-        let count = self.view.borrow().partitions();
-        (0..count).map(|partition| Slot(*ring::slot_range(PartitionId(partition), count).start())).collect()
+    fn partitions(&self) -> Vec<SlotRange> {
+        self.view.borrow().ranges().iter().map(|range| range.slots()).collect()
     }
 
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
@@ -65,15 +89,12 @@ impl Links for RouterLinks {
                 clock::sleep(REPEATED_AFTER).await;
             }
             let reply = router.ok_or_else(stopping)?.execute(Command::new(Operation::Step(step), within), 0).await;
-            match reply.map_err(removal_as_shutdown)?.body {
-                ReplyBody::Task(reply) => Ok(reply.data),
-                _ => Err(Error::internal("a transaction's step has a reply of another kind")),
-            }
+            content_of(reply)
         })
     }
 
     fn local_copy(&self, row: &[u8]) -> Option<Bytes> {
-        let partition = ring::partition_of(stored::slot_of(row), self.view.borrow().partitions());
+        let partition = self.view.borrow().partition_of(stored::slot_of(row))?;
         self.router.upgrade()?.member_here(partition.group())?.state.get(row).ok()?
     }
 

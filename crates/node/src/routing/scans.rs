@@ -6,13 +6,13 @@
 
 use super::router::Router;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Error, Result};
 use keystead_base::types::{
-    Command, Cursor, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody, Served, Slot, StoredValue,
+    Command, Cursor, MapDescriptor, Op, Operation, Reply, ReplyBody, Served, Slot, StoredValue,
 };
-use keystead_meta::ring;
 use std::time::Duration;
 
 /// Maximum number of partitions that a scan of a sparse map prefetches.
@@ -57,7 +57,6 @@ impl Page {
 struct Clearing<'a> {
     request: &'a Command,
     map: &'a MapDescriptor,
-    until: Slot,
     hops: u32,
     expires: Instant,
 }
@@ -77,11 +76,9 @@ fn unexpected() -> Error {
 }
 
 impl Router {
-    /// The group of a slot's partition, and the partition's last slot.
-    fn group_at(&self, slot: Slot) -> Result<(GroupId, Slot)> {
-        let view = self.directory().view();
-        let partition = view.partition_of(slot).ok_or_else(super::router::not_ready)?;
-        Ok((partition.group(), Slot(*ring::slot_range(partition, view.partitions()).end())))
+    /// The last slot of a slot's partition.
+    fn last_beside(&self, slot: Slot) -> Result<Slot> {
+        Ok(self.directory().view().range_at(slot).ok_or_else(super::router::not_ready)?.slots().last)
     }
 
     /// Reads one page, from as many partitions as it takes to fill it. If a later partition is unavailable, the page
@@ -109,16 +106,17 @@ impl Router {
             while parts.len() < ahead
                 && let Some(at) = next.take().filter(|at| at.slot <= *until)
             {
-                let (group, last) = self.group_at(at.slot)?;
+                let last = self.last_beside(at.slot)?;
                 next = Cursor::at_slot(map.id, last.0.saturating_add(1));
                 let left = (limit - page.entries.len(), max_bytes - page.bytes);
                 let part = scan_part(&request, at, last.min(*until), left);
-                parts.push(self.execute_in(group, part, Some(map.clone()), hops, expires));
+                parts
+                    .push(self.execute_by_slot(part, Some(map.clone()), hops, expires).map(move |reply| (last, reply)));
             }
             let asked = parts.len();
             let mut answers = stream::iter(parts).buffered(MAX_AHEAD);
             let mut taken = 0;
-            while let Some(answer) = answers.next().await {
+            while let Some((last, answer)) = answers.next().await {
                 let reply = match answer {
                     Ok(reply) => reply,
                     Err(error) if page.served.is_none() => return Err(error),
@@ -126,11 +124,15 @@ impl Router {
                 };
                 let Ok(next) = page.take(reply, limit, max_bytes)? else { break 'page };
                 let ended = next.as_ref().is_none_or(|next| next.after.is_none());
+                let is_split = next.as_ref().is_some_and(|next| next.slot <= last);
                 cursor = next;
                 taken += 1;
                 if !ended {
                     // The partition has more entries, so the page is full.
                     break 'page;
+                } else if is_split {
+                    // The next part does not begin where this one has ended.
+                    break;
                 }
             }
             // Read a sparse map from several partitions concurrently.
@@ -153,14 +155,14 @@ impl Router {
     ) -> Result<Reply> {
         let Operation::Basic(Op::Clear { from, until, .. }) = &request.op else { return Err(unexpected()) };
         let first = from.clone().or(Cursor::at_slot(map.id, 0)).ok_or_else(unexpected)?;
-        let walk = Clearing { request: &request, map: &map, until: *until, hops, expires };
+        let walk = Clearing { request: &request, map: &map, hops, expires };
         if request.stamp.is_some() {
-            return self.clear_chunk(&walk, first).await;
+            return self.clear_chunk(&walk, first, *until).await;
         }
         let mut begins = Vec::new();
         let mut next = Some(first);
         while let Some(at) = next.take().filter(|at| at.slot <= *until) {
-            let (_, last) = self.group_at(at.slot)?;
+            let last = self.last_beside(at.slot)?;
             next = Cursor::at_slot(map.id, last.0.saturating_add(1));
             begins.push((at, last.min(*until)));
         }
@@ -195,7 +197,7 @@ impl Router {
             if late && (part.served.is_some() || !at_least_one) {
                 return part;
             }
-            match self.clear_chunk(walk, at).await {
+            match self.clear_chunk(walk, at, last).await {
                 Ok(Reply { body: ReplyBody::Cleared { deleted, next }, served }) => {
                     part.deleted += deleted;
                     (part.rest, part.served) = (next, Some(served));
@@ -216,13 +218,12 @@ impl Router {
     }
 
     /// Deletes a bounded number of entries in the partition of a cursor.
-    async fn clear_chunk(&self, walk: &Clearing<'_>, at: Cursor) -> Result<Reply> {
+    async fn clear_chunk(&self, walk: &Clearing<'_>, at: Cursor, until: Slot) -> Result<Reply> {
         let Operation::Basic(Op::Clear { limit, .. }) = &walk.request.op else { return Err(unexpected()) };
-        let (group, last) = self.group_at(at.slot)?;
         let map = walk.map.name.clone();
-        let op = Op::Clear { map, from: Some(at), until: last.min(walk.until), limit: *limit };
+        let op = Op::Clear { map, from: Some(at), until, limit: *limit };
         let part = Command { op: op.into(), ..walk.request.clone() };
-        self.execute_in(group, part, Some(walk.map.clone()), walk.hops, walk.expires).await
+        self.execute_by_slot(part, Some(walk.map.clone()), walk.hops, walk.expires).await
     }
 
     /// Sums the counts of all partitions. Each is read at a different moment.
@@ -233,19 +234,16 @@ impl Router {
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
-        let mut groups = Vec::new();
-        let mut slot = Some(Slot(0));
-        while let Some(first) = slot {
-            let (group, last) = self.group_at(first)?;
-            groups.push((group, first));
-            slot = Cursor::at_slot(map.id, last.0.saturating_add(1)).map(|next| next.slot);
-        }
-        let parts = groups.into_iter().map(|(group, first)| {
-            let op = Op::Size { map: map.name.clone(), slot: Some(first) };
-            self.execute_in(group, Command { op: op.into(), ..request.clone() }, Some(map.clone()), hops, expires)
+        let (request, map) = (&request, &map);
+        let sizes = self.with_partitions(|view| {
+            let parts = Vec::from_iter(view.ranges().iter().map(|range| {
+                let op = Op::Size { map: map.name.clone(), slot: Some(range.slots().first) };
+                let part = Command { op: op.into(), ..request.clone() };
+                self.execute_in(range.id.group(), part, Some(map.clone()), hops, expires)
+            }));
+            stream::iter(parts).buffered(MAX_CONCURRENT_SIZES).try_collect()
         });
-        let parts: Vec<_> = parts.collect();
-        let replies: Vec<Reply> = stream::iter(parts).buffered(MAX_CONCURRENT_SIZES).try_collect().await?;
+        let replies: Vec<Reply> = sizes.await?;
         let (mut entries, mut bytes, mut served) = (0, 0, None);
         for reply in replies {
             let ReplyBody::Size { entries: some, bytes: more } = reply.body else { return Err(unexpected()) };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
-use keystead_base::types::{JobId, JobInfo, PartitionId, TaskPayload};
+use keystead_base::types::{JobId, JobInfo, PartitionId, SlotRange, TaskPayload};
 pub use keystead_wire::report::{
     Broadcast, CancelReport, PartitionAnswer, Scatter, ScatterAnswer, ScatterEvent, StartJob,
 };
@@ -22,6 +22,19 @@ pub struct MapCall {
     pub id: u64,
     /// Time left until the deadline, in milliseconds.
     pub deadline_ms: u32,
+}
+
+/// A [`MapCall`] that may be for parts of its partitions. If it is not, both have the same bytes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StepCall {
+    pub(crate) name: String,
+    pub(crate) payload: TaskPayload,
+    pub(crate) partitions: Vec<PartitionId>,
+    pub(crate) id: u64,
+    pub(crate) deadline_ms: u32,
+    /// For each partition, the slots to read. It belongs to format version 3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) slots: Vec<SlotRange>,
 }
 
 /// The results of a scatter's steps on one peer.

@@ -17,6 +17,7 @@ use keystead_base::types::{
 };
 use keystead_meta::{MemberIntent, Preview, WhatIf};
 use keystead_partition::executor::StreamReply;
+use keystead_wire::report::Partitioning;
 pub use keystead_wire::report::{
     Explanation, MemberInfo, MemberState, PartitionInfo, PlacementTable, ReplicaInfo, ReplicaState,
 };
@@ -127,6 +128,18 @@ pub trait GridService: ComputeService {
     /// Pauses rebalancing, given the requester's name and the `repairs_too` flag; `None` resumes it. Returns the
     /// resulting state.
     async fn pause(&self, wanted: Option<(String, bool)>) -> Result<Option<PauseInfo>>;
+
+    /// The number of partitions, and the splits and merges in progress.
+    #[doc(hidden)]
+    async fn partitioning(&self) -> Result<Partitioning> {
+        Err(Error::new(Code::ProtocolMismatch, "this peer cannot split or merge partitions"))
+    }
+
+    /// Pins the number of partitions, or without one lets the grid choose it. Returns the resulting state.
+    #[doc(hidden)]
+    async fn set_partitions(&self, _count: Option<u32>) -> Result<Partitioning> {
+        self.partitioning().await
+    }
 
     /// All members, by name.
     async fn members(&self) -> Result<Vec<MemberInfo>>;

@@ -5,15 +5,16 @@
 
 use crate::lifecycle::node::Node;
 use crate::routing::quorum;
-use crate::routing::router::Router;
+use crate::routing::router::{Router, not_ready};
 use crate::service::compute::{Broadcast, PartitionAnswer};
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::{Error, Result};
 use keystead_base::types::{
-    AckLevel, Command, Op, PartitionId, ReadLevel, Reply, ReplyBody, SessionStamp, Slot, SlotSet, TaskPayload,
+    AckLevel, Command, Op, PartitionId, ReadLevel, Reply, ReplyBody, SessionStamp, SlotRange, SlotSet, TaskPayload,
 };
-use keystead_meta::ring;
+use keystead_meta::MetaView;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -24,25 +25,29 @@ const MAX_CONCURRENT: usize = 64;
 /// Responses buffered for a slow reader.
 const BUFFER_SIZE: usize = 64;
 
-/// A partition with its first and last slot.
-pub(crate) type PartitionSlots = (PartitionId, (Slot, Slot));
+/// A partition with those of its slots that a task is to see.
+pub(crate) type PartitionSlots = (PartitionId, SlotRange);
 
 /// All partitions with their slot ranges.
-pub(crate) fn partitions(node: &Node) -> Result<Vec<PartitionSlots>> {
-    let count = node.directory.view().partitions();
-    if count == 0 {
-        return Err(Error::new(Code::NotReady, "this peer does not know its grid's partitions yet"));
+pub(crate) fn partitions(view: &MetaView) -> Result<Vec<PartitionSlots>> {
+    view.grid.as_ref().ok_or_else(not_ready)?;
+    Ok(view.ranges().iter().map(|range| (range.id, range.slots())).collect())
+}
+
+/// The partitions that have these slots now. Each gets one stamp only once, so its slots are joined. It refuses the task
+/// if that has run for any of them.
+fn successors(view: &MetaView, retired: Vec<SlotRange>) -> Vec<PartitionSlots> {
+    let mut found = BTreeMap::<_, SlotRange>::new();
+    for (range, slots) in retired.into_iter().flat_map(|slots| view.ranges_in(slots)) {
+        let joined = found.entry(range.id).or_insert(slots);
+        *joined = SlotRange { first: joined.first.min(slots.first), last: joined.last.max(slots.last) };
     }
-    let ranged = |id: u32| {
-        let slots = ring::slot_range(PartitionId(id), count);
-        (PartitionId(id), (Slot(*slots.start()), Slot(*slots.end())))
-    };
-    Ok((0..count).map(ranged).collect())
+    found.into_iter().collect()
 }
 
 /// Starts a broadcast and returns the receiver of the per-partition responses.
 pub(crate) fn start(node: &Node, request: Broadcast) -> Result<mpsc::Receiver<PartitionAnswer>> {
-    let partitions = partitions(node)?;
+    let partitions = partitions(&node.directory.view())?;
     let (sender, receiver) = mpsc::channel(BUFFER_SIZE);
     let (router, canceller) = (node.router.clone(), node.canceller.clone());
     clock::spawn(async move {
@@ -64,11 +69,10 @@ pub(crate) fn start(node: &Node, request: Broadcast) -> Result<mpsc::Receiver<Pa
 async fn run(
     router: &Arc<Router>,
     request: Broadcast,
-    partitions: Vec<PartitionSlots>,
+    mut partitions: Vec<PartitionSlots>,
     answers: &mpsc::Sender<PartitionAnswer>,
 ) {
     let expires = Instant::now() + Duration::from_millis(request.deadline_ms.into());
-    let of = partitions.len() as u32;
     let stamped = match request.stamp {
         Some(_) => None,
         None => match router.stamp(SlotSet::new()) {
@@ -81,8 +85,8 @@ async fn run(
         (None, stamped) => stamped.as_ref().map(|stamped| stamped.stamp()),
     };
     let one = |(partition, slots): PartitionSlots| {
-        let op =
-            Op::PartitionTask { name: request.name.clone(), slots, payload: request.payload.clone(), id: request.id };
+        let (name, payload) = (request.name.clone(), request.payload.clone());
+        let op = Op::PartitionTask { name, slots: (slots.first, slots.last), payload, id: request.id };
         let request = Command {
             affinity: None,
             op: op.into(),
@@ -91,19 +95,28 @@ async fn run(
             stamp: stamp.clone(),
             deadline_ms: request.deadline_ms,
         };
-        async move { (partition, execute(router, (partition, slots), request, expires).await) }
+        async move { ((partition, slots), execute(router, (partition, slots), request, expires).await) }
     };
-    let mut running = futures::stream::iter(partitions).map(one).buffer_unordered(MAX_CONCURRENT);
-    let mut done = 0;
-    let mut errors = Vec::new();
-    while let Some((partition, reply)) = running.next().await {
-        done += 1;
-        errors.extend(reply.as_ref().err().cloned());
-        let served = reply.as_ref().ok().map(|reply| reply.served.clone());
-        let outcome = reply.and_then(answer).map_err(|error| router.for_clients(error));
-        if answers.send(PartitionAnswer { partition, done, of, outcome, served }).await.is_err() {
-            return;
+    let (mut done, mut errors) = (0, Vec::new());
+    while !partitions.is_empty() {
+        // A retired partition counts as one until its successors are known, so the last answer has the true total.
+        let (of, mut retired) = (done + partitions.len() as u32, Vec::new());
+        let mut running = futures::stream::iter(partitions).map(one).buffer_unordered(MAX_CONCURRENT);
+        while let Some(((partition, slots), reply)) = running.next().await {
+            let may_pass = reply.as_ref().is_err_and(|error| error.code.may_pass());
+            if may_pass && router.directory().view().is_retired(partition.group()) {
+                retired.push(slots);
+                continue;
+            }
+            done += 1;
+            errors.extend(reply.as_ref().err().cloned());
+            let served = reply.as_ref().ok().map(|reply| reply.served.clone());
+            let outcome = reply.and_then(answer).map_err(|error| router.for_clients(error));
+            if answers.send(PartitionAnswer { partition, done, of, outcome, served }).await.is_err() {
+                return;
+            }
         }
+        partitions = successors(&router.directory().view(), retired);
     }
     if let Some(stamped) = stamped {
         stamped.answered_by_all(errors.iter());
@@ -113,7 +126,7 @@ async fn run(
 /// Runs the task on one partition, unless that has no quorum.
 async fn execute(
     router: &Router,
-    (partition, (slot, _)): PartitionSlots,
+    (partition, SlotRange { first: slot, .. }): PartitionSlots,
     request: Command,
     expires: Instant,
 ) -> Result<Reply> {

@@ -13,6 +13,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
     AckLevel, Command, GroupId, JobId, JobInfo, JobState, JobStep, Op, ReadLevel, ReplyBody, Slot,
 };
+use keystead_partition::MapDirectory;
 use keystead_partition::compute::{MAX_TEXT, Registry, cut};
 use keystead_partition::operations::jobs as rules;
 use keystead_partition::rows;
@@ -101,7 +102,7 @@ impl Jobs {
     }
 
     fn poll_group(&self, group: GroupId, hosted: &Arc<Hosted>) {
-        if !*hosted.executor.leads().borrow() {
+        if hosted.executor.port().is_none() {
             let running = self.running();
             running.values().filter(|job| job.group == group).for_each(|job| job.cancellation.cancel());
             return;
@@ -211,18 +212,17 @@ impl Jobs {
     /// # Errors
     /// As [`Jobs::step`].
     pub async fn step_of(&self, id: JobId, step: JobStep) -> Result<JobInfo> {
-        let view = self.hosting.parts.directory.view();
-        let not_ready = || Error::new(Code::NotReady, "this peer does not know its grid's partitions yet");
-        let group = view.partition_of(id.slot()).ok_or_else(not_ready)?.group();
-        match self.step(group, id, step).await? {
+        let request = Command::new(Op::Job { slot: id.slot(), id, step }, STEP_TIMEOUT);
+        let reply = self.router.execute_by_slot(request, None, 0, Instant::now() + STEP_TIMEOUT).await?;
+        self.request_poll();
+        match reply.body {
             ReplyBody::Job(job) => Ok(*job),
             _ => Err(Error::internal("unexpected response type for a job step")),
         }
     }
 
     pub(crate) fn slots(&self, group: GroupId) -> (Slot, Slot) {
-        let count = self.hosting.parts.directory.view().partitions();
-        let range = keystead_meta::ring::slot_range(group.partition().unwrap_or_default(), count);
+        let range = self.hosting.parts.directory.slots_of(group).unwrap_or(0..=0);
         (Slot(*range.start()), Slot(*range.end()))
     }
 
@@ -230,9 +230,9 @@ impl Jobs {
         self.slots(group).0
     }
 
-    /// Whether this peer leads a group.
+    /// Whether this peer leads a group that serves.
     pub(crate) fn leads(&self, group: GroupId) -> bool {
-        self.hosting.get(group).is_some_and(|hosted| *hosted.executor.leads().borrow())
+        self.hosting.get(group).is_some_and(|hosted| hosted.executor.port().is_some())
     }
 }
 

@@ -97,28 +97,28 @@ impl Cluster for Peer {
         self.directory.clone()
     }
 
-    fn run(&self, partition: u32) -> Option<RunPort> {
-        self.hosting.get(PartitionId(partition).group())?.executor.port()
+    fn run(&self, partition: PartitionId) -> Option<RunPort> {
+        self.hosting.get(partition.group())?.executor.port()
     }
 
     async fn run_began(&self) {
         self.hosting.run_began.notified().await;
     }
 
-    fn leader(&self, partition: u32) -> Option<NodeId> {
-        self.router.leader_or_replica(PartitionId(partition).group())
+    fn leader(&self, partition: PartitionId) -> Option<NodeId> {
+        self.router.leader_or_replica(partition.group())
     }
 
-    fn redirect(&self, partition: u32, leader: Option<NodeId>) {
-        let group = PartitionId(partition).group();
+    fn redirect(&self, partition: PartitionId, leader: Option<NodeId>) {
+        let group = partition.group();
         match leader {
             Some(leader) => self.router.note_leader(group, leader),
             None => self.router.forget_leader(group),
         }
     }
 
-    fn suspect_leader(&self, partition: u32) {
-        self.hosting.suspect(PartitionId(partition).group());
+    fn suspect_leader(&self, partition: PartitionId) {
+        self.hosting.suspect(partition.group());
     }
 
     async fn call(&self, node: NodeId, call: Call, payload: Bytes, timeout: Duration) -> Result<Bytes> {

@@ -11,13 +11,14 @@ use crate::cluster::wire::kind;
 use crate::lifecycle::node::Node;
 use crate::routing::quorum;
 use crate::routing::router::LEADER_MOVE_TIMEOUT;
-use crate::service::compute::{MapCall, MapReply, Scatter, ScatterAnswer, ScatterEvent};
+use crate::service::compute::{MapReply, Scatter, ScatterAnswer, ScatterEvent, StepCall};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::types::{AckLevel, Command, GroupId, NodeId, Op, PartitionId, ReadLevel, Value};
+use keystead_base::types::{AckLevel, Command, GroupId, NodeId, Op, PartitionId, ReadLevel, SlotRange, Value};
+use keystead_meta::MetaView;
 use keystead_net::peer::Lane;
 use keystead_partition::compute::{Reduced, ResultMap};
 use std::collections::BTreeMap;
@@ -49,7 +50,7 @@ const WRITE_CHUNK: (usize, usize) = (256, 128 << 10);
 
 /// Starts a scatter and returns the receiver of its events.
 pub(crate) fn start(node: Arc<Node>, mut request: Scatter) -> Result<mpsc::Receiver<ScatterEvent>> {
-    let partitions = partitions(&node)?;
+    let partitions = partitions(&node.directory.view())?;
     let (sender, receiver) = mpsc::channel(BUFFER_SIZE);
     if request.id == 0 {
         request.id = node.hosting.parts.ports.random.next_u64();
@@ -95,13 +96,34 @@ struct Collected {
     leader_move_timeout: Duration,
     /// Partitions to retry, each with its last error.
     to_retry: BTreeMap<PartitionId, Error>,
+    /// The slots to read in each of those.
+    slots: BTreeMap<PartitionId, SlotRange>,
+    /// Slots for a later round, because a merged partition is asked for one range at a time.
+    later: Vec<SlotRange>,
+}
+
+impl Collected {
+    /// Replaces the retired partitions among those to retry by the ones that have their slots now.
+    fn follow_changes(&mut self, view: &MetaView) {
+        let retired = self.to_retry.extract_if(.., |partition, _| view.is_retired(partition.group()));
+        self.later.extend(retired.filter_map(|(partition, _)| self.slots.remove(&partition)));
+        for (range, slots) in std::mem::take(&mut self.later).into_iter().flat_map(|slots| view.ranges_in(slots)) {
+            if self.to_retry.contains_key(&range.id) {
+                self.later.push(slots);
+            } else {
+                self.to_retry.insert(range.id, Error::new(Code::NotReady, "it has just been split or merged"));
+                self.slots.insert(range.id, slots);
+            }
+        }
+        self.of = self.done + (self.failed.len() + self.to_retry.len() + self.later.len()) as u32;
+    }
 }
 
 /// Batches of partitions that have lost their quorum.
 type Losses<'a> = BoxStream<'a, Vec<(PartitionId, Error)>>;
 
 fn losses<'a>(node: &'a Node, partitions: &[PartitionSlots], expires: Instant) -> Losses<'a> {
-    let lost = |(partition, (slot, _)): PartitionSlots| async move {
+    let lost = |(partition, SlotRange { first: slot, .. }): PartitionSlots| async move {
         (partition, quorum::lost(&node.router, partition, slot, expires).await)
     };
     let all: FuturesUnordered<_> = partitions.iter().copied().map(lost).collect();
@@ -126,6 +148,8 @@ async fn run(
         bytes: 0,
         failed: BTreeMap::new(),
         to_retry: BTreeMap::new(),
+        slots: partitions.iter().copied().collect(),
+        later: Vec::new(),
         maps_known_by: Instant::now() + MAP_WAIT,
         leader_move_deadline: BTreeMap::new(),
         leader_move_timeout: LEADER_MOVE_TIMEOUT.min(time / 2),
@@ -140,10 +164,12 @@ async fn run(
             Ok(outcome) => outcome?,
             Err(clock::Elapsed) => break,
         }
-        wanted = collected.to_retry.keys().copied().collect();
-        if !wanted.is_empty() {
+        let view = node.directory.view();
+        if collected.to_retry.keys().any(|partition| !view.is_retired(partition.group())) {
             clock::sleep(RETRY_BACKOFF).await;
         }
+        collected.follow_changes(&node.directory.view());
+        wanted = collected.to_retry.keys().copied().collect();
     }
     collected.failed.append(&mut collected.to_retry);
     if !request.partial
@@ -179,18 +205,18 @@ async fn round(
     lost: &mut Losses<'_>,
     collected: &mut Collected,
 ) -> Result<()> {
-    let mut by_leader: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-    for partition in wanted {
+    let mut by_leader: BTreeMap<NodeId, Vec<PartitionSlots>> = BTreeMap::new();
+    for (partition, slots) in wanted.into_iter().filter_map(|id| Some((id, *collected.slots.get(&id)?))) {
         match node.router.leader_or_replica(partition.group()) {
-            Some(leader) => by_leader.entry(leader).or_default().push(partition),
+            Some(leader) => by_leader.entry(leader).or_default().push((partition, slots)),
             None => drop(
                 collected.to_retry.insert(partition, Error::new(Code::NoLeader, "no leader is known at the moment")),
             ),
         }
     }
     let chunks = by_leader.into_iter().map(|(leader, partitions)| {
-        let chunks: Vec<Vec<PartitionId>> = partitions.chunks(CHUNK_PARTITIONS).map(<[PartitionId]>::to_vec).collect();
-        let ask = move |chunk: Vec<PartitionId>| async move { ask(node, request, leader, chunk, expires).await };
+        let chunks = Vec::from_iter(partitions.chunks(CHUNK_PARTITIONS).map(<[PartitionSlots]>::to_vec));
+        let ask = move |chunk: Vec<PartitionSlots>| async move { ask(node, request, leader, chunk, expires).await };
         Box::pin(futures::stream::iter(chunks).then(ask))
     });
     let mut replies = futures::stream::select_all(chunks);
@@ -216,11 +242,15 @@ pub async fn ask(
     node: &Node,
     request: &Scatter,
     leader: NodeId,
-    chunk: Vec<PartitionId>,
+    chunk: Vec<(PartitionId, SlotRange)>,
     expires: Instant,
 ) -> MapReply {
     let left = expires.saturating_duration_since(Instant::now());
-    let call = MapCall {
+    let view = node.directory.view();
+    let is_whole = chunk.iter().all(|(id, slots)| view.range_of(*id).is_some_and(|range| range.slots() == *slots));
+    let (chunk, slots): (Vec<_>, Vec<_>) = chunk.into_iter().unzip();
+    let call = StepCall {
+        slots: if is_whole { Vec::new() } else { slots },
         name: request.name.clone(),
         payload: request.payload.clone(),
         partitions: chunk.clone(),

@@ -5,13 +5,12 @@
 //! permit.
 
 use crate::replicas::hosting::Hosting;
-use crate::routing::router::Router;
-use crate::service::compute::{MapCall, MapReply};
+use crate::routing::router::{Router, not_ready};
+use crate::service::compute::{MapReply, StepCall};
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, PartitionId, Slot, TaskPayload};
-use keystead_meta::ring;
+use keystead_base::types::{Command, PartitionId, Slot, SlotRange, TaskPayload};
 use keystead_partition::View;
 use keystead_partition::compute::{PartitionScan, Registry};
 use keystead_runtime::engine::Cancellation;
@@ -49,10 +48,14 @@ impl Mapper {
     }
 
     /// Runs a scatter's step on the given partitions and combines the results.
-    pub async fn map(&self, call: MapCall) -> MapReply {
+    pub(crate) async fn map(&self, call: StepCall) -> MapReply {
         let expires = Instant::now() + Duration::from_millis(call.deadline_ms.into());
         let (mut reply, mut parts) = (MapReply::default(), Vec::new());
-        let steps = call.partitions.iter().map(|partition| self.map_one(&call, *partition, expires));
+        let steps = call
+            .partitions
+            .iter()
+            .enumerate()
+            .map(|(at, id)| self.map_one(&call, (*id, call.slots.get(at).copied()), expires));
         let outcomes = futures::future::join_all(steps).await;
         for (partition, outcome) in call.partitions.iter().zip(outcomes) {
             match outcome {
@@ -93,10 +96,15 @@ impl Mapper {
         self.router.execute_in(partition.group(), request, None, 1, expires).await.map(drop)
     }
 
-    async fn map_one(&self, call: &MapCall, partition: PartitionId, expires: Instant) -> Result<Bytes> {
+    async fn map_one(
+        &self,
+        call: &StepCall,
+        (partition, slots): (PartitionId, Option<SlotRange>),
+        expires: Instant,
+    ) -> Result<Bytes> {
         let directory = &self.hosting.parts.directory;
-        let range = ring::slot_range(partition, directory.view().partitions());
-        let slots = (Slot(*range.start()), Slot(*range.end()));
+        let slots = slots.or_else(|| Some(directory.view().range_of(partition)?.slots())).ok_or_else(not_ready)?;
+        let slots = (slots.first, slots.last);
         self.confirm(partition, slots.0, expires).await?;
         // Checked after the barrier: a missing registration matters only on the leader.
         let unregistered_error = |error| directory.unregistered_error(error, &call.name, "leads the partition and ");

@@ -5,6 +5,7 @@
 //! no buffer grows. A token contains revisions but no peer, so a watch can resume on another replica after any failure.
 //! A replica that is behind the token waits until it has caught up, so events are never duplicated or reordered.
 
+mod lineage;
 mod pulls;
 pub(crate) mod replicated_maps;
 mod resume;
@@ -18,16 +19,19 @@ pub(super) use pulls::{Pull, Pulled};
 
 use super::cluster::directory::Directory;
 use super::replicas::hosting::Hosting;
-use super::routing::router::{Router, map_unknown_error, removal_as_shutdown};
+use super::routing::router::{Router, map_unknown_error, not_ready, removal_as_shutdown};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt};
 use keystead_base::clock::Instant;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    MapDescriptor, PartitionId, Position, WatchKeys, WatchMessage, WatchRequest, WatchStart, affinity_of, slot_of,
+    MapDescriptor, PartitionId, Position, SlotRange, WatchKeys, WatchMessage, WatchRequest, WatchStart, affinity_of,
+    slot_of,
 };
+use keystead_meta::MetaView;
 use keystead_partition::{FeedLimits, WatchTarget, check_key};
+use lineage::Positions;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -174,10 +178,10 @@ impl Watching {
         if let WatchKeys::Key(key) = &request.keys {
             check_key(&map, key)?;
         }
-        let (followed, partitions) = self.followed(&request, &map)?;
-        let positions = positions(&request, &map, &partitions)?;
+        let followed = followed(&request, &map);
+        let positions = self.positions(&request, &map, slots_of(&followed)).await?;
         // Before the leaders name the starting revisions, so that later changes are kept.
-        self.retain_history(map.id, partitions.iter().copied());
+        self.retain_history(map.id, positions.keys().copied());
         let asks_leaders = permit.is_some() && !matches!(request.start, WatchStart::Token(_));
         let token = match &request.start {
             WatchStart::Token(token) if permit.is_some() => Some(token.clone()),
@@ -186,7 +190,10 @@ impl Watching {
         let watching = self.clone();
         // Do this inside the stream, so that a peer that is waiting for an election does not appear unreachable.
         let begun = async move {
-            let positions = if asks_leaders { watching.at_leaders(positions).await? } else { positions };
+            let start = if request.start == WatchStart::Now { Position::Now } else { Position::Begin };
+            let at_leaders =
+                |view: Arc<MetaView>| watching.at_leaders(lineage::all_at(&view, slots_of(&followed), &start));
+            let positions = if asks_leaders { watching.router.with_partitions(at_leaders).await? } else { positions };
             let suspects = match token {
                 Some(token) => watching.check_token(&map, &token, &positions).await?,
                 None => None,
@@ -208,47 +215,39 @@ impl Watching {
         known().ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))
     }
 
-    /// The watched keys and the partitions that contain them.
-    fn followed(&self, request: &WatchRequest, map: &MapDescriptor) -> Result<(WatchTarget, Vec<PartitionId>)> {
-        let not_ready = || Error::new(Code::NotReady, "this peer does not know its grid's partitions yet");
+    /// The start position of each partition.
+    async fn positions(&self, request: &WatchRequest, map: &MapDescriptor, slots: SlotRange) -> Result<Positions> {
         let view = self.directory.view();
-        let affinity = map.affinity().or_else(|| request.affinity.clone());
-        let slot = match (&affinity, &request.keys) {
-            (Some(affinity), _) => Some(slot_of(affinity)),
-            (None, WatchKeys::Key(key)) => Some(slot_of(affinity_of(key))),
-            (None, WatchKeys::All | WatchKeys::Prefix(_)) => None,
+        view.grid.as_ref().ok_or_else(not_ready)?;
+        let token = match &request.start {
+            WatchStart::Now => return Ok(lineage::all_at(&view, slots, &Position::Now)),
+            WatchStart::Snapshot => return Ok(lineage::all_at(&view, slots, &Position::Begin)),
+            WatchStart::Token(token) => token,
         };
-        let partitions = match slot {
-            Some(slot) => vec![view.partition_of(slot).ok_or_else(not_ready)?],
-            None if view.partitions() == 0 => return Err(not_ready()),
-            None => (0..view.partitions()).map(PartitionId).collect(),
-        };
-        Ok((WatchTarget { map: map.id, keys: request.keys.clone(), slot }, partitions))
+        let bad = |what: String| Error::new(Code::InvalidToken, what).at(format!("map {:?}", map.name));
+        if token.map != map.id {
+            return Err(bad("the token belongs to another map, or to one that was dropped".to_owned()));
+        } else if let Ok(positions) = lineage::resumed(&view, slots, token) {
+            return Ok(positions);
+        }
+        // The token may name partitions that this peer has not heard of.
+        self.router.catch_up().await.map_err(|error| Error { code: Code::NotReady, ..error })?;
+        lineage::resumed(&self.directory.view(), slots, token).map_err(|partition| {
+            bad(format!("the token belongs to a watch of other keys: it lacks partition {partition}"))
+        })
     }
 }
 
-/// The start position of each partition.
-fn positions(
-    request: &WatchRequest,
-    map: &MapDescriptor,
-    partitions: &[PartitionId],
-) -> Result<BTreeMap<PartitionId, Position>> {
-    let all = |position: Position| Ok(partitions.iter().map(|partition| (*partition, position.clone())).collect());
-    let token = match &request.start {
-        WatchStart::Now => return all(Position::Now),
-        WatchStart::Snapshot => return all(Position::Begin),
-        WatchStart::Token(token) => token,
+fn followed(request: &WatchRequest, map: &MapDescriptor) -> WatchTarget {
+    let slot = match (map.affinity().as_ref().or(request.affinity.as_ref()), &request.keys) {
+        (Some(affinity), _) => Some(slot_of(affinity)),
+        (None, WatchKeys::Key(key)) => Some(slot_of(affinity_of(key))),
+        (None, WatchKeys::All | WatchKeys::Prefix(_)) => None,
     };
-    let bad = |what: String| Err(Error::new(Code::InvalidToken, what).at(format!("map {:?}", map.name)));
-    if token.map != map.id {
-        return bad("the token belongs to another map, or to one that was dropped".to_owned());
-    }
-    let mut positions = BTreeMap::new();
-    for partition in partitions {
-        match token.positions.get(partition) {
-            Some(position) => positions.insert(*partition, position.clone()),
-            None => return bad(format!("the token belongs to a watch of other keys: it lacks partition {partition}")),
-        };
-    }
-    Ok(positions)
+    WatchTarget { map: map.id, keys: request.keys.clone(), slot }
+}
+
+/// The slots whose partitions a watch reads.
+fn slots_of(followed: &WatchTarget) -> SlotRange {
+    followed.slot.map_or(SlotRange::ALL, SlotRange::only)
 }

@@ -104,7 +104,7 @@ impl Pulls {
             if remaining_bytes == 0 {
                 break;
             }
-            let pulled = match self.hosting.get(partition.group()) {
+            let pulled = match self.hosting.get(partition.group()).filter(|hosted| self.hosting.may_serve(hosted)) {
                 Some(hosted) => {
                     follow(&self.hosting, &hosted, *partition, &followed, position, remaining_bytes).await?
                 }

@@ -94,7 +94,7 @@ impl Watching {
         };
         claims.revisions.retain(|(partition, revision)| !is_applied_here(*partition, *revision));
         let asked = futures::stream::iter(std::mem::take(&mut claims.revisions))
-            .map(|(partition, revision)| async move { (partition, revision, self.barrier(partition, expires).await) });
+            .map(|(partition, revision)| async move { (partition, revision, self.newest(partition, expires).await) });
         let origin = clock::timeout_at(expires, self.is_grid_history(claims.origin));
         let (answers, origin) = futures::future::join(asked.buffered(AT_ONCE).collect::<Vec<_>>(), origin).await;
         for (partition, revision, answer) in answers {
@@ -119,6 +119,17 @@ impl Watching {
             Ok(Err(_)) | Err(_) => {}
         }
         Ok(())
+    }
+
+    /// A partition's newest revision, as the reply to a barrier.
+    async fn newest(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
+        let view = self.directory.view();
+        if !view.is_retired(partition.group()) {
+            return self.barrier(partition, expires).await;
+        }
+        Ok(ReplyBody::Revision(
+            view.retired_by(partition).and_then(|it| it.last_revision(partition)).unwrap_or(u64::MAX),
+        ))
     }
 
     /// Asks the peer that issued a token. Fails if that cannot be done now.

@@ -11,7 +11,6 @@ use futures::{StreamExt, TryStreamExt};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Command, PartitionId, Position, ReplyBody, Slot};
-use keystead_meta::ring;
 use std::collections::BTreeMap;
 
 /// Maximum number of leaders that one watch queries concurrently.
@@ -41,8 +40,8 @@ impl Watching {
     }
 
     pub(super) async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
-        let slots = ring::slot_range(partition, self.directory.view().partitions());
-        let request = Command::barrier(Slot(*slots.start()), expires.saturating_duration_since(Instant::now()));
+        let first = self.directory.view().range_of(partition).map_or(Slot(0), |range| range.slots().first);
+        let request = Command::barrier(first, expires.saturating_duration_since(Instant::now()));
         Ok(self.router.execute_in(partition.group(), request, None, 0, expires).await?.body)
     }
 }

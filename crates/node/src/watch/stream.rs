@@ -4,6 +4,7 @@
 use super::pulls::{Pull, Pulled};
 use super::retention::RENEW_EVERY;
 use super::{WatchStream, Watching};
+use super::{lineage, slots_of};
 use crate::cluster::wire;
 use crate::cluster::wire::kind;
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
     GroupId, MapDescriptor, NodeId, PartitionId, Position, WatchEvent, WatchKind, WatchMessage, WatchToken,
 };
+use keystead_meta::MetaView;
+use keystead_meta::partitions::Range;
 use keystead_net::peer::Lane;
 use keystead_partition::WatchTarget;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +35,9 @@ const CONTENDED_WAIT: Duration = Duration::from_millis(50);
 /// How long all replicas are retried when some have compacted the history and another does not respond.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a pull waits if it is for a retired partition, whose end it must report even without an event.
+const RETIRED_WAIT: Duration = Duration::from_millis(10);
+
 /// One partition of a watch.
 struct Part {
     position: Position,
@@ -45,6 +51,19 @@ struct Part {
     unresponsive: bool,
     /// When the retries caused by such a node started.
     retrying_since: Option<Instant>,
+}
+
+impl Part {
+    fn at(position: Position) -> Self {
+        Part {
+            position,
+            busy: false,
+            tried: BTreeSet::new(),
+            compacted: None,
+            unresponsive: false,
+            retrying_since: None,
+        }
+    }
 }
 
 /// The response to a pull, or the end of a backoff.
@@ -78,6 +97,8 @@ pub(super) struct Watcher {
     events: Vec<WatchEvent>,
     /// Rotates the first partition of each pull, so that no partition starves.
     turn: usize,
+    /// The generation of partitions for which the pulls were begun.
+    generation: u64,
     last_sent: Option<Instant>,
     /// When the replicas were last told to keep their history.
     retained: Instant,
@@ -94,24 +115,17 @@ impl Watcher {
         resnapshot: bool,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Self {
-        let part = |position| Part {
-            position,
-            busy: false,
-            tried: BTreeSet::new(),
-            compacted: None,
-            unresponsive: false,
-            retrying_since: None,
-        };
         Watcher {
             watching,
             map,
             followed,
             resnapshot,
-            parts: positions.into_iter().map(|(partition, position)| (partition, part(position))).collect(),
+            parts: positions.into_iter().map(|(partition, position)| (partition, Part::at(position))).collect(),
             pulls: FuturesUnordered::new(),
             asking: BTreeSet::new(),
             events: Vec::new(),
             turn: 0,
+            generation: 0,
             last_sent: None,
             retained: Instant::now(),
             _permit: permit,
@@ -130,6 +144,7 @@ impl Watcher {
     }
 
     async fn next(&mut self) -> Result<WatchMessage> {
+        let mut views = self.watching.directory.watch_view();
         loop {
             if self.watching.directory.view().map_by_id(self.map.id).is_none() {
                 return Err(Error::new(Code::NoSuchMap, format!("the map {:?} was dropped", self.map.name)));
@@ -138,7 +153,9 @@ impl Watcher {
                 self.retained = Instant::now();
                 self.watching.retain_history(self.map.id, self.parts.keys().copied());
             }
-            self.begin_pulls()?;
+            let view = self.watching.directory.view();
+            self.follow_changes(&view)?;
+            self.begin_pulls(&view)?;
             if !self.events.is_empty() && !self.is_starting() {
                 return Ok(self.message());
             }
@@ -148,6 +165,7 @@ impl Watcher {
                     return Err(Error::new(Code::ShuttingDown, "this peer is shutting down"));
                 }
                 answer = self.pulls.next() => answer,
+                true = async { views.wait_for(|now| now.generation() != view.generation()).await.is_ok() } => continue,
             };
             let answer = answer.ok_or_else(|| Error::internal("a watch without partitions"))?;
             let effect = self.process_response(answer);
@@ -173,12 +191,76 @@ impl Watcher {
         WatchMessage { events: std::mem::take(&mut self.events), live: token.is_live(), token }
     }
 
+    /// Replaces the parents that have been read to their ends by their children.
+    fn follow_changes(&mut self, view: &MetaView) -> Result<()> {
+        if view.generation() == 0 {
+            return Ok(());
+        }
+        if std::mem::replace(&mut self.generation, view.generation()) != view.generation() {
+            self.cancel_pulls();
+        }
+        let slots = slots_of(&self.followed);
+        while let Some((parents, children)) = self.parts.keys().find_map(|parent| {
+            lineage::succession(view, slots, |id| self.parts.get(&id).map(|part| &part.position), *parent)
+        }) {
+            // A pull that waits would keep its node from being asked for the children.
+            self.cancel_pulls();
+            self.parts.retain(|id, _| !parents.contains(id));
+            self.watching.retain_history(self.map.id, children.keys().copied());
+            self.parts.extend(children.into_iter().map(|(id, position)| (id, Part::at(position))));
+        }
+        let is_deleted = |id: &PartitionId| view.is_retired(id.group()) && view.placement_of(id.group()).is_none();
+        let lost =
+            self.parts.iter().find(|(id, part)| is_deleted(id) && !lineage::is_finished(view, **id, &part.position));
+        match lost.map(|(id, _)| *id) {
+            Some(id) if !self.resnapshot => {
+                let what = format!("partition {id} has been split or merged, and its last changes are no longer kept");
+                Err(Error::new(Code::Compacted, what).at(format!("map {:?}", self.map.name)))
+            }
+            Some(_) => {
+                self.reset_all(view, 0);
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn cancel_pulls(&mut self) {
+        self.pulls.clear();
+        self.asking.clear();
+        self.parts.values_mut().for_each(|part| part.busy = false);
+    }
+
+    /// Starts again from a snapshot. The consumer knows an entry by the partition that has sent it, which may be any
+    /// ancestor of the entry's present one, so all are reset.
+    fn reset_all(&mut self, view: &MetaView, floor: u64) {
+        self.cancel_pulls();
+        let slots = slots_of(&self.followed);
+        let reset = |partition| WatchEvent {
+            partition,
+            key: Bytes::new(),
+            revision: floor,
+            time_ms: 0,
+            kind: WatchKind::Reset,
+        };
+        self.events.extend(lineage::all_ever(view, slots).map(reset));
+        let restarted = |(range, _): (Range, _)| {
+            let revision = self.parts.get(&range.id).map_or(0, |part| revision_of(&part.position));
+            (range.id, Part::at(Position::Scan { revision, after: Bytes::new() }))
+        };
+        self.parts = view.ranges_in(slots).into_iter().map(restarted).collect();
+    }
+
     /// Starts pulls for all idle partitions, with at most one pull in flight per node.
-    fn begin_pulls(&mut self) -> Result<()> {
+    fn begin_pulls(&mut self, view: &MetaView) -> Result<()> {
         let starting = self.is_starting();
-        let idle = |part: &Part| !part.busy && (!starting || part.position == Position::Now);
+        let idle = |id: PartitionId, part: &Part| {
+            !part.busy
+                && (!starting || part.position == Position::Now)
+                && !lineage::is_finished(view, id, &part.position)
+        };
         let mut idle: Vec<PartitionId> =
-            self.parts.iter().filter(|(_, part)| idle(part)).map(|(partition, _)| *partition).collect();
+            self.parts.iter().filter(|(id, part)| idle(**id, part)).map(|(partition, _)| *partition).collect();
         if idle.is_empty() {
             return Ok(());
         }
@@ -188,7 +270,10 @@ impl Watcher {
         let mut by_source: BTreeMap<Option<NodeId>, Vec<PartitionId>> = BTreeMap::new();
         for partition in idle {
             let source = match self.source(partition) {
-                None => self.without_source(partition)?,
+                None => match self.without_source(view, partition)? {
+                    true => return self.begin_pulls(view),
+                    false => None,
+                },
                 some => some,
             };
             if source.is_none_or(|source| !self.asking.contains(&source)) {
@@ -220,7 +305,7 @@ impl Watcher {
         let part = self.parts.get(&partition)?;
         let watching = &self.watching;
         let (group, me) = (partition.group(), watching.directory.me());
-        let hosted = watching.hosting.get(group).filter(|hosted| hosted.state.may_serve());
+        let hosted = watching.hosting.get(group).filter(|hosted| watching.hosting.may_serve(hosted));
         // A replica that knows no leader may be cut off from new writes.
         let in_touch = hosted.as_ref().filter(|hosted| hosted.leadership().leader.is_some()).map(|_| me);
         let here = hosted.map(|_| me);
@@ -232,41 +317,43 @@ impl Watcher {
     }
 
     /// Handles a partition whose replicas have all been tried. If the history is compacted, the partition restarts from
-    /// a snapshot or the watch fails; otherwise the replicas are retried after a backoff.
-    fn without_source(&mut self, partition: PartitionId) -> Result<Option<NodeId>> {
-        let Some(part) = self.parts.get_mut(&partition) else { return Ok(None) };
+    /// a snapshot or the watch fails; otherwise the replicas are retried after a backoff. Returns whether all
+    /// partitions have restarted.
+    fn without_source(&mut self, view: &MetaView, partition: PartitionId) -> Result<bool> {
+        let Some(part) = self.parts.get_mut(&partition) else { return Ok(false) };
         part.tried.clear();
         // A node that did not respond may have the history and return shortly.
         let unresponsive = std::mem::take(&mut part.unresponsive);
         if unresponsive && part.retrying_since.get_or_insert_with(Instant::now).elapsed() < UNRESPONSIVE_TIMEOUT {
-            return Ok(None);
+            return Ok(false);
         }
-        let Some(floor) = part.compacted.take() else { return Ok(None) };
+        let Some(floor) = part.compacted.take() else { return Ok(false) };
         if !self.resnapshot {
             let what = format!("partition {partition} no longer keeps the changes up to revision {floor}");
             return Err(Error::new(Code::Compacted, what).at(format!("map {:?}", self.map.name)));
         }
         // The scan starts at the newest revision, and never before the position already reached.
-        let revision = match part.position {
-            Position::Live { revision } | Position::Scan { revision, .. } => revision.max(floor),
-            Position::Now | Position::Begin => floor,
-        };
-        part.position = Position::Scan { revision, after: Bytes::new() };
+        part.position = Position::Scan { revision: revision_of(&part.position).max(floor), after: Bytes::new() };
+        if view.is_child(partition) {
+            self.reset_all(view, floor);
+            return Ok(true);
+        }
         let reset = WatchKind::Reset;
         self.events.push(WatchEvent { partition, key: Bytes::new(), revision: floor, time_ms: 0, kind: reset });
-        Ok(None)
+        Ok(false)
     }
 
     fn pull(&self, node: NodeId, asked: Vec<PartitionId>) -> BoxFuture<'static, PullResponse> {
         let watching = self.watching.clone();
         let positions = asked.iter().filter_map(|partition| Some((*partition, self.parts.get(partition)?)));
+        let is_ending = asked.iter().any(|partition| watching.directory.view().is_retired(partition.group()));
         let mut pull = Pull {
             map: self.map.id,
             keys: self.followed.keys.clone(),
             slot: self.followed.slot,
             positions: positions.map(|(partition, part)| (partition, part.position.clone())).collect(),
             max_bytes: u32::try_from(watching.config.message_bytes).unwrap_or(u32::MAX),
-            wait_ms: watching.config.progress.as_millis() as u32,
+            wait_ms: if is_ending { RETIRED_WAIT } else { watching.config.progress }.as_millis() as u32,
         };
         Box::pin(async move {
             let source = Some(node);
@@ -331,6 +418,13 @@ impl Watcher {
             }
         }
         effect
+    }
+}
+
+fn revision_of(position: &Position) -> u64 {
+    match position {
+        Position::Live { revision } | Position::Scan { revision, .. } => *revision,
+        Position::Now | Position::Begin => 0,
     }
 }
 

@@ -64,7 +64,10 @@ impl Run {
 
     /// How long until there is something to delete; `None` when there is nothing to wake for.
     pub(super) fn next_wake(&self) -> Option<Duration> {
-        if self.collections.has_garbage(self.effective) || self.journals.has_garbage(self.effective) {
+        if self.repartition.is_blank()
+            || self.collections.has_garbage(self.effective)
+            || self.journals.has_garbage(self.effective)
+        {
             return Some(Duration::ZERO);
         }
         if self.expiry_after > self.effective {

@@ -32,7 +32,7 @@ pub(super) type Limits = BTreeMap<MapId, Limited>;
 impl Run {
     /// Starts tracking a map. Returns false if it has no limits.
     fn limited(&mut self, map: &MapDescriptor) -> bool {
-        let known = || Share::of(&map.options, self.maps.partitions());
+        let known = || Share::of(&map.options, self.maps.count_of(self.group.id()));
         let Some(share) = self.limits.get(&map.id).map(|limited| limited.share).or_else(known) else { return false };
         self.limits.entry(map.id).or_insert_with(|| {
             let mut size = self.view.map_size(map.id);

@@ -2,7 +2,8 @@
 //! and proposes their writes as one batch per turn.
 //!
 //! Its life is divided into runs. A run begins with a marker and executes nothing until the marker is applied. It ends
-//! when leadership is lost or a proposal is refused, fails or has no effect. A reply is sent only after the batch it
+//! when leadership is lost, a proposal is refused, fails or has no effect, or a split or merge lets the partition serve
+//! again. A reply is sent only after the batch it
 //! depends on has taken effect, except at acknowledgement level `accepted`.
 
 mod answers;
@@ -22,6 +23,7 @@ mod read_bypass;
 mod reads;
 mod record;
 pub mod redis;
+mod repartition;
 mod reply;
 mod run;
 mod stamps;

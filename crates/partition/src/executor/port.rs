@@ -9,11 +9,12 @@ use super::super::{ReplicaState, check_entry, rows};
 use super::direct::DirectReader;
 use super::run::{Ended, Run};
 use super::turn::Turn;
-use crate::journal::Following;
+use crate::journal::{FollowerId, Following};
 use crate::state::expiry::expires_at;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{Eviction, MapDescriptor, RunId, Slot, StoredValue, Value};
 use keystead_raft::{Confirmer, Group};
 use keystead_stream::engine::rows::Writes;
@@ -23,6 +24,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
+/// An entry with this many bytes takes no further commit.
+const SHARED_BYTES: usize = 256 << 10;
+
 /// What one log entry commits for a pipeline, atomically.
 #[derive(Default)]
 pub struct Commit {
@@ -31,7 +35,7 @@ pub struct Commit {
     /// The writes of its map sinks. If a map refuses one, nothing is committed.
     pub maps: Vec<(MapDescriptor, Vec<MapWrite>)>,
     /// How its sources, by their ids, follow their maps.
-    pub followers: Vec<(u32, Following)>,
+    pub followers: Vec<(FollowerId, Following)>,
     /// Rows of a backup, in a commit of their own; `None` deletes a row.
     pub restored: Vec<(Bytes, Option<Bytes>)>,
     /// Whether more rows of the backup follow.
@@ -109,6 +113,7 @@ impl RunPort {
         Ok(())
     }
 
+    /// Whether the run has ended, or the partition is sealed.
     pub fn has_ended(&self) -> bool {
         self.commits.is_closed()
     }
@@ -128,6 +133,9 @@ impl Run {
     pub(super) fn open_port(&mut self) -> RunPort {
         let commits;
         (commits, self.commits) = mpsc::unbounded_channel();
+        if !self.repartition.is_open() {
+            self.commits.close();
+        }
         let (group, confirmer, direct) = (self.group.clone(), self.confirmer.clone(), self.direct.clone());
         RunPort {
             rows: self.replica.clone(),
@@ -141,20 +149,35 @@ impl Run {
         }
     }
 
-    /// Proposes a pipeline's commit as a batch of its own.
+    /// Proposes a pipeline's commit, in one batch with the others that are ready.
     pub(super) async fn take_commit(&mut self, commit: Commit, waiter: Waiter) -> std::result::Result<(), Ended> {
-        let Some((commit, waiter)) = self.commit_unless_locked(commit, waiter) else { return Ok(()) };
         self.time = self.time.tick(self.clock.unix_ms());
         self.view.set_now(self.time.ms());
         let mut turn = Turn::default();
-        let written = self.write_maps(&mut turn, &commit.maps);
-        if let Err(error) = written.and_then(|()| self.restore_rows(&mut turn, commit.restored, commit.is_restoring)) {
-            drop(waiter.send(Err(error)));
-            return Ok(());
+        self.add_commit(&mut turn, commit, waiter);
+        // Commits that wait for locks are resumed one by one, and newer ones must not pass them.
+        while turn.bytes < SHARED_BYTES
+            && !self.transactions.locks.is_due()
+            && let Ok((commit, waiter)) = self.commits.try_recv()
+        {
+            self.add_commit(&mut turn, commit, waiter);
         }
-        commit.followers.into_iter().for_each(|(id, following)| self.follow(&mut turn, id, following));
-        turn.commit = Some((commit.writes, waiter));
-        self.propose(turn).await
+        if turn.committers.is_empty() { Ok(()) } else { self.propose(turn).await }
+    }
+
+    fn add_commit(&mut self, turn: &mut Turn, commit: Commit, waiter: Waiter) {
+        let Some((commit, waiter)) = self.commit_unless_locked(commit, waiter) else { return };
+        let written = self.write_maps(turn, &commit.maps);
+        if let Err(error) = written.and_then(|()| self.restore_rows(turn, commit.restored, commit.is_restoring)) {
+            return drop(waiter.send(Err(error)));
+        }
+        commit.followers.into_iter().for_each(|(id, following)| self.follow(turn, id, following));
+        if planted(Bug::StepLostInSharedEntry) {
+            turn.steps = Writes::default();
+        }
+        turn.bytes += commit.writes.as_bytes().len();
+        turn.steps.append(commit.writes);
+        turn.committers.push(waiter);
     }
 
     /// Map sinks get revisions, limits and eviction like any other write. A refusal changes nothing.

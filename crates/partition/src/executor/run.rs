@@ -10,6 +10,7 @@ use super::heat::Heat;
 use super::limits::Limits;
 use super::port::{Commit, Waiter};
 use super::reads::Reads;
+use super::repartition::Repartition;
 use super::transactions::Transactions;
 use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, read_bypass};
 use crate::operations::overlay::View;
@@ -51,14 +52,14 @@ pub(super) struct InFlightBatch {
     /// How many of the waiting commands are writes.
     writes: usize,
     pub(super) permit: Option<Permit>,
-    /// The pipeline whose commit it is.
-    pub(super) committer: Option<Waiter>,
+    /// The pipelines whose commits it has.
+    pub(super) committers: Vec<Waiter>,
 }
 
 impl InFlightBatch {
     pub(super) fn new(number: u64, rows: Vec<Bytes>, waiting: Vec<Waiting>, permit: Option<Permit>) -> Self {
         let writes = waiting.iter().filter(|waiting| !waiting.job.request.op.is_read()).count();
-        InFlightBatch { number, rows, waiting, writes, permit, committer: None }
+        InFlightBatch { number, rows, waiting, writes, permit, committers: Vec::new() }
     }
 }
 
@@ -69,6 +70,8 @@ pub(super) enum Ended {
     LeadershipLost,
     /// A proposal was refused, failed or had no effect.
     ProposalFailed,
+    /// The partition may serve now, and must read its rows again first.
+    Opened,
     /// The mailbox is closed.
     Closed,
 }
@@ -81,7 +84,7 @@ pub(super) struct Run {
     _led: LeaderGuard,
     /// The permit for the next batch.
     pub(super) permit: Option<Permit>,
-    pending_permit: Option<BoxFuture<'static, Permit>>,
+    pub(super) pending_permit: Option<BoxFuture<'static, Permit>>,
     pub(super) replica: Arc<ReplicaState>,
     pub(super) tasks: Arc<dyn TaskRunner>,
     pub(super) cancelled: Arc<Cancelled>,
@@ -104,6 +107,7 @@ pub(super) struct Run {
     pub(super) indexes: Indexes,
     pub(super) collections: super::redis::Collections,
     pub(super) transactions: Transactions,
+    pub(super) repartition: Repartition,
     pub(super) random: Arc<dyn Random>,
     pub(super) view: View,
     pub(super) sessions: Sessions,
@@ -169,6 +173,7 @@ impl Run {
             indexes: Indexes::rebuild(&replica)?,
             collections: super::redis::Collections::rebuild(&replica)?,
             transactions,
+            repartition: Repartition::rebuild(parts)?,
             random: parts.random.clone(),
             view: View::new(replica.clone(), parts.maps.clone()),
             sessions,
@@ -197,6 +202,11 @@ impl Run {
         // Commands and pipelines take turns when both are waiting.
         let mut committed_last = false;
         loop {
+            if !self.repartition.is_open() {
+                return Box::pin(self.drive_closed(jobs, backlog, leadership)).await;
+            } else if let Some(pause) = self.repartition.take_brake(self.next) {
+                keystead_base::clock::sleep(pause).await;
+            }
             if self.transactions.locks.is_due()
                 && let Err(ended) = Box::pin(self.resume(backlog)).await
             {
@@ -325,7 +335,7 @@ impl Run {
         self.permit.is_some()
     }
 
-    fn begin_read_round(&mut self, pause: Duration) {
+    pub(super) fn begin_read_round(&mut self, pause: Duration) {
         count(&self.stats.read_rounds);
         let (group, confirmer) = (self.group.clone(), self.confirmer.clone());
         self.reads.begin_round(Box::pin(async move {
@@ -340,7 +350,7 @@ impl Run {
     }
 
     /// Returns false if the confirmed term is not this run's.
-    fn read_round_ended(&mut self, confirmed: Result<u64>) -> bool {
+    pub(super) fn read_round_ended(&mut self, confirmed: Result<u64>) -> bool {
         match confirmed {
             Ok(term) if term == self.term => {
                 for waiting in self.reads.confirm(self.effective) {
@@ -378,7 +388,7 @@ impl Run {
         self.view.settle(flight.number, &flight.rows);
         // Before the replies, so that a client's next command rarely finds the locks of its last.
         self.deliver_decisions();
-        if let Some(committer) = flight.committer {
+        for committer in flight.committers {
             drop(committer.send(Ok(())));
         }
         for waiting in flight.waiting {

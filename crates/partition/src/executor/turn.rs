@@ -15,7 +15,7 @@ use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
 use keystead_base::failpoint;
-use keystead_base::types::{AckLevel, MapDescriptor, Op, Operation, ReplyBody, Slot};
+use keystead_base::types::{AckLevel, HybridTime, MapDescriptor, Op, Operation, ReplyBody, Slot};
 use keystead_stream::engine::rows::Writes;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -37,11 +37,20 @@ pub(super) struct Turn {
     pub(super) waiting: Vec<Waiting>,
     /// Reads, answered when the batch takes effect or after a confirmation round.
     pub(super) reads: Vec<Waiting>,
-    /// A pipeline's own rows, which bypass the overlay, and their waiter.
-    pub(super) commit: Option<(Writes, Waiter)>,
+    /// The own rows of pipelines, which bypass the overlay, and who waits for them.
+    pub(super) steps: Writes,
+    pub(super) committers: Vec<Waiter>,
 }
 
 impl Turn {
+    /// Adds a write that the overlay has.
+    pub(super) fn add(&mut self, write: RowWrite) {
+        match rows::is_map_row(&write.row) {
+            true => self.entries.push(write),
+            false => drop(self.others.insert(write.row, write.change)),
+        }
+    }
+
     fn sized_for(jobs: &VecDeque<BoxedJob>) -> Self {
         let reads = jobs.iter().filter(|job| job.request.op.is_read()).count();
         let writes = jobs.len() - reads;
@@ -83,11 +92,12 @@ impl Run {
         self.expire_due(&mut turn);
         self.sweep_pages(&mut turn);
         self.tend_transactions(&mut turn);
+        self.tend_repartition(&mut turn);
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
             self.put(&mut turn, write);
         }
         let mut group = TaskGroup::default();
-        while turn.bytes < self.config.max_batch_bytes && self.resume_in_turn(&mut jobs) {
+        while turn.bytes < self.config.max_batch_bytes && self.repartition.is_open() && self.resume_in_turn(&mut jobs) {
             let Some(job) = jobs.pop_front() else { break };
             if job.reply.is_closed() {
                 continue;
@@ -123,6 +133,7 @@ impl Run {
                 Operation::Redis(_) => self.execute_redis(&mut turn, job, &mut jobs).await?,
                 Operation::Transaction(_) => self.execute_transaction(&mut turn, job),
                 Operation::Step(_) => self.execute_step(&mut turn, job),
+                Operation::Repartition(_) => self.obey_change(&mut turn, job),
                 Operation::Basic(_) | Operation::Table(_) => self.execute(&mut turn, job),
             }
             if group.is_full() {
@@ -175,9 +186,14 @@ impl Run {
             return None;
         }
         self.time = self.time.max(stamp.first_sent);
+        let job = self.unless_inherited(job)?;
+        let Some(stamp) = &job.request.stamp else { return Some(job) };
         let mut asked = stamp.clone();
-        if asked.previous.is_some_and(|previous| group.holds(stamp.session, previous)) {
-            // The predecessor runs first, in the same group.
+        let is_ahead = |previous| {
+            group.holds(stamp.session, previous) || self.repartition.inherited.is_past(&job, stamp.session, previous)
+        };
+        if asked.previous.is_some_and(is_ahead) {
+            // The predecessor runs first in the same group, or has run in an ancestor.
             asked.previous = None;
         }
         let error = match self.sessions.admit(&asked, slot_of(&job)) {
@@ -212,7 +228,7 @@ impl Run {
         None
     }
 
-    fn execute(&mut self, turn: &mut Turn, job: BoxedJob) {
+    pub(super) fn execute(&mut self, turn: &mut Turn, job: BoxedJob) {
         if let Operation::Basic(Op::Forget { map, limit, .. }) = job.request.op {
             let (body, writes) = self.forget(map, limit);
             self.record(turn, job, body, writes, &[]);
@@ -239,6 +255,7 @@ impl Run {
         let mut revision = self.revision;
         let done = self
             .check_not_dropped(map)
+            .and_then(|()| self.check_division(&job.request))
             .and_then(|()| operations::execute(&self.view, map, &job.request, &mut revision));
         let (body, writes) = match done {
             Ok(done) => (Ok(done.body), done.writes),
@@ -254,11 +271,15 @@ impl Run {
 
     /// Proposes the turn's batch. If it has no writes, its reads wait for a confirmation round.
     pub(super) async fn propose(&mut self, mut turn: Turn) -> std::result::Result<(), Ended> {
-        self.write_journals(&mut turn);
+        // A child stores exactly what it is sent. Its batches have no revision, so they stay out of the change feed.
+        let is_filling = self.repartition.is_filling();
+        if !is_filling {
+            self.write_journals(&mut turn);
+        }
         for write in self.sessions.take_lots() {
             self.put(&mut turn, write);
         }
-        if turn.entries.is_empty() && turn.others.is_empty() && turn.commit.is_none() {
+        if turn.entries.is_empty() && turn.others.is_empty() && turn.committers.is_empty() {
             self.permit = None;
             for waiting in turn.reads {
                 let saw = self.last_seen(&waiting);
@@ -276,15 +297,14 @@ impl Run {
         writes.extend(turn.others.into_iter().map(|(row, change)| RowWrite { row, change }));
         let rows: Vec<Bytes> = writes.iter().map(|write| write.row.clone()).collect();
         // The run keeps these two in fields, so they bypass the overlay.
-        for (which, value) in [(PartitionRow::Time, self.time.0), (PartitionRow::Revision, self.revision)] {
-            writes.push(RowWrite::put(rows::partition_row(which), rows::encode_number(value)));
+        if !is_filling {
+            writes.extend(own_rows(self.time, self.revision));
         }
-        let (encoded, committer) = turn.commit.unzip();
-        let batch = Batch { term: self.term, run: self.run, number, writes }.encode_after(&encoded.unwrap_or_default());
+        let batch = Batch { term: self.term, run: self.run, number, writes }.encode_after(&turn.steps);
         self.next += 1;
         let mut waiting = turn.waiting;
         waiting.extend(self.split_reads(turn.reads, number));
-        let mut permit = self.permit.take_if(|_| committer.is_none());
+        let mut permit = self.permit.take_if(|_| turn.committers.is_empty());
         if let Some(permit) = &mut permit {
             permit.begin();
         }
@@ -300,7 +320,7 @@ impl Run {
                     self.answer(accepted);
                 }
                 let mut flight = InFlightBatch::new(number, rows, waiting, permit);
-                flight.committer = committer;
+                flight.committers = turn.committers;
                 self.in_flight_batches.push_back(flight);
                 Ok(())
             }
@@ -344,6 +364,12 @@ impl Run {
         }
         rows.iter().filter_map(|row| self.view.pending_number(row)).max().unwrap_or(0)
     }
+}
+
+/// The rows of the partition's time and revision.
+pub(super) fn own_rows(time: HybridTime, revision: u64) -> [RowWrite; 2] {
+    [(PartitionRow::Time, time.0), (PartitionRow::Revision, revision)]
+        .map(|(which, value)| RowWrite::put(rows::partition_row(which), rows::encode_number(value)))
 }
 
 pub fn slot_of(job: &QueuedJob) -> Slot {

@@ -112,7 +112,7 @@ pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Command, revis
     match &request.op {
         Operation::Basic(op) => execute_basic(scope, op),
         Operation::Table(op) => table::execute(&mut scope, &op.action),
-        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) => {
+        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) | Operation::Repartition(_) => {
             Err(Error::internal("Redis commands or a transaction were dispatched as a map operation"))
         }
     }

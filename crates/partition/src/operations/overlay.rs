@@ -10,10 +10,12 @@ use crate::watch::replicated_map::MapCopy;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, MapDescriptor, MapId, SLOTS, Slot, StoredValue};
+use keystead_repartition::Courier;
 use keystead_transactions::Links;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
 
 /// Finds maps by name: the local copy of the meta group.
 pub trait MapDirectory: Send + Sync + 'static {
@@ -57,6 +59,49 @@ pub trait MapDirectory: Send + Sync + 'static {
     fn links(&self) -> Option<Arc<dyn Links>> {
         None
     }
+
+    /// How many partitions of this one's size would make up the grid. It gets that share of each map's limits.
+    #[doc(hidden)]
+    fn count_of(&self, _group: GroupId) -> u32 {
+        self.partitions()
+    }
+
+    /// Whether a split or merge has made the partition.
+    #[doc(hidden)]
+    fn is_child(&self, _group: GroupId) -> bool {
+        false
+    }
+
+    /// Whether a partition may serve. `seal` is the last change that has sealed it.
+    #[doc(hidden)]
+    fn standing(&self, _group: GroupId, _seal: Option<u64>) -> Standing {
+        Standing::Open
+    }
+
+    /// Subscribes to changes of the metadata.
+    #[doc(hidden)]
+    fn changes(&self) -> Option<watch::Receiver<()>> {
+        None
+    }
+
+    /// The way to the children of a split or merge.
+    #[doc(hidden)]
+    fn courier(&self) -> Option<Arc<dyn Courier>> {
+        None
+    }
+}
+
+/// A partition's part in splits and merges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It serves its slots.
+    Open,
+    /// It is a child of a change that has not been committed.
+    Filling,
+    /// It is a parent, and waits for the outcome of this change.
+    Sealed(u64),
+    /// It will never serve again.
+    Retired,
 }
 
 /// Rows read per step when filling a page, which bounds the overshoot.

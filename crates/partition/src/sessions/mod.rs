@@ -309,6 +309,11 @@ impl Sessions {
         session.is_some_and(|session| stamp.number < session.unanswered_from || session.given_up.contains(stamp.number))
     }
 
+    /// Whether a write has been executed, or is no longer awaited.
+    pub(crate) fn is_past(&self, session: SessionId, number: u64) -> bool {
+        self.open.get(&session).is_some_and(|it| number < it.unanswered_from || it.answers.contains_key(&number))
+    }
+
     /// Decides whether to execute a stamped write to a slot.
     pub fn admit(&self, stamp: &SessionStamp, _slot: Slot) -> Admission {
         let Some(session) = self.open.get(&stamp.session) else {

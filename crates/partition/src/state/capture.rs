@@ -1,4 +1,4 @@
-//! Records the rows that change while a backup scans a partition.
+//! Records the rows that change while a backup, a split or a merge scans a partition.
 //!
 //! A scan alone is fuzzy. Followed by the changes since its start, it gives the rows as they were after one log entry.
 

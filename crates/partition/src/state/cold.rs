@@ -56,9 +56,9 @@ impl State {
         }
     }
 
-    /// Whether any value is in RAM besides those of partition-wide rows, which stay there.
+    /// Whether any value is in RAM besides those that stay there.
     fn has_values_to_evict(&self) -> bool {
-        let staying = self.rows.range(Bound::Included(&rows::PARTITION_WIDE.to_be_bytes())).count();
+        let staying = self.rows.range(Bound::Included(&rows::RESIDENT)).count();
         self.rows.len() > self.rows.cold() + staying
     }
 
@@ -210,7 +210,7 @@ impl ReplicaState {
         }
         let mut state = self.write();
         let State { rows, pins, .. } = &mut *state;
-        let keep = |row: &RowKey| rows::is_partition_wide(row.as_slice()) || pins.contains_key(row.as_slice());
+        let keep = |row: &RowKey| rows::is_resident(row.as_slice()) || pins.contains_key(row.as_slice());
         let Swept { next, evicted, freed } = rows.sweep(hand.0.as_ref(), most_rows, keep);
         self.memory.stats.evicted.fetch_add(evicted as u64, Relaxed);
         self.report(&mut state);

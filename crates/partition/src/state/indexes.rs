@@ -38,12 +38,16 @@ impl MapSize {
 #[derive(Debug, Default)]
 pub(crate) struct Indexes {
     maps: BTreeMap<MapId, MapSize>,
-    /// The rows of pipelines, by their id.
-    pub(crate) pipelines: BTreeMap<u32, MapSize>,
+    /// The rows of pipelines, by their id and, for a shard's own rows, their slot number.
+    pub(crate) pipelines: BTreeMap<(u32, Option<u16>), MapSize>,
     /// Rows that expire, by their time.
     pub(crate) expiry: ExpiryIndex,
     /// The partition's time, in Unix milliseconds.
     pub(crate) time_ms: u64,
+}
+
+fn pipeline_of(row: &[u8]) -> Option<(u32, Option<u16>)> {
+    Some((id_of(row)?, rows::is_resident(row).then(|| u16::from_be_bytes([row[0], row[1]]))))
 }
 
 impl Indexes {
@@ -64,7 +68,7 @@ impl Indexes {
                     size.bytes += (row.len() + value.len()) as u64;
                 }
             }
-        } else if let Some(id) = id_of(row) {
+        } else if let Some(id) = pipeline_of(row) {
             let size = self.pipelines.entry(id).or_default();
             *size = size.with(row.len(), before.map(|before| before.len), Some(value.len()));
         } else if rows::is_time_row(row) {
@@ -83,7 +87,7 @@ impl Indexes {
             if size.entries == 0 {
                 self.maps.remove(&map);
             }
-        } else if let Some(id) = id_of(row)
+        } else if let Some(id) = pipeline_of(row)
             && let Some(size) = self.pipelines.get_mut(&id)
         {
             *size = size.with(row.len(), Some(before.len), None);

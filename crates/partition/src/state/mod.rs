@@ -133,7 +133,7 @@ impl<'a> StateBuilder<'a> {
         let expires_ms = Indexes::expiry_of(row, value);
         self.indexes.on_put(row, value, expires_ms, None);
         let unaccounted = self.held - self.accounted;
-        let resident = !self.evictable || self.memory.has_room_for(unaccounted) || rows::is_partition_wide(row);
+        let resident = !self.evictable || self.memory.has_room_for(unaccounted) || rows::is_resident(row);
         self.held += Table::cost(row, value, resident);
         self.rows.push((RowKey::new(row), Table::clean_cell(value, expires_ms, resident)));
         if self.held - self.accounted >= REPORT_EVERY_BYTES {

@@ -309,13 +309,14 @@ impl ReplicaState {
         self.read().indexes.map_size(map)
     }
 
-    /// The number and size of a pipeline's rows with this id.
-    pub fn pipeline_size(&self, id: u32) -> MapSize {
-        self.read().indexes.pipelines.get(&id).copied().unwrap_or_default()
+    /// The number and size of a pipeline's rows with this id: a shard's own under this slot number, or else the keyed
+    /// rows of all shards.
+    pub fn pipeline_size(&self, id: u32, own: Option<u16>) -> MapSize {
+        self.read().indexes.pipelines.get(&(id, own)).copied().unwrap_or_default()
     }
 
-    /// The ids of pipelines' rows that occur here.
-    pub fn pipeline_ids(&self) -> Vec<u32> {
+    /// The arguments for which [`ReplicaState::pipeline_size`] finds rows.
+    pub fn pipeline_ids(&self) -> Vec<(u32, Option<u16>)> {
         self.read().indexes.pipelines.keys().copied().collect()
     }
 
@@ -338,6 +339,12 @@ impl ReplicaState {
     pub fn may_serve(&self) -> bool {
         let position = &self.read().position;
         index_of(&position.applied) >= position.serve_from || planted(Bug::ServeEarly)
+    }
+
+    /// Whether a child has applied all rows of its parents. The batches before that carry no revision.
+    #[doc(hidden)]
+    pub fn is_filled(&self) -> bool {
+        self.row_len(&rows::partition_row(rows::PartitionRow::Revision)).is_some()
     }
 
     /// The applied log id and the membership in force there.

@@ -80,7 +80,7 @@ impl Runtime {
             pipelines.push(SavedPipeline { name: row.name, savepoint, is_paused, checkpoints: row.checkpoints });
         }
 
-        let (partitions, mut files) = (cluster.view().partitions(), Vec::new());
+        let mut files = Vec::new();
         let random = self.env.random.clone();
         let kept = match is_snapshot {
             true => Some(Snapshots::new(self.links()?, move || random.next_u64()).take().await?),
@@ -90,8 +90,10 @@ impl Runtime {
         // A lost snapshot makes the whole backup begin again.
         let again =
             |error: Error| if error.code == Code::Compacted { Error { code: Code::NotReady, ..error } } else { error };
-        let save = |partition| self.on_leader(partition, job.clone()).map_err(again);
-        let mut saving = stream::iter(0..partitions).map(save).buffer_unordered(self.parallel_partitions());
+        let current = || cluster.view().ranges().iter().map(|range| range.slots()).collect();
+        let all = kept.as_ref().map_or_else(current, |kept| kept.partitions.clone());
+        let (partitions, save) = (all.len(), |slots| self.on_slots(slots, job.clone()).map_err(again));
+        let mut saving = stream::iter(all).map(save).buffer_unordered(self.parallel_partitions());
         for done in 0..partitions {
             activity.set(format!("saving maps: {done} of {partitions} partitions"));
             files.extend(saving.next().await.transpose()?.into_iter().flatten());

@@ -1,6 +1,6 @@
 //! The part of a backup or restore that a partition's leader does, and how the coordinator asks for it.
 //!
-//! A job lives in one run of the partition. After a failover or move it starts again from its beginning.
+//! A job lives in one run of the partition. After a failover, move, split or merge it starts again from its beginning.
 
 use super::format::{DATA, DataFile, Row, encode_rows};
 use super::{Activity, below};
@@ -11,8 +11,7 @@ use crate::savepoint::{Folder, RETRY_FOR, RETRY_PAUSE};
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::types::{MapDescriptor, MapId, PartitionId, Slot, StoredValue, Value};
-use keystead_meta::ring::slot_range;
+use keystead_base::types::{MapDescriptor, MapId, PartitionId, Slot, SlotRange, StoredValue, Value};
 use keystead_partition::executor::{Commit, RunPort, backup as backed_up};
 use keystead_partition::{Capture, rows};
 use keystead_transactions::snapshots;
@@ -63,19 +62,39 @@ pub(super) type Done = Vec<DataFile>;
 struct Message {
     /// The same for every poll of one attempt.
     attempt: u64,
-    partition: u32,
+    partition: PartitionId,
     job: Job,
+    /// The slots that the job is for, unless those are all of the partition's. It belongs to format version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    slots: Option<SlotRange>,
 }
 
 impl Runtime {
-    /// Has a partition's leader do a job, through failovers and moves.
-    pub(super) async fn on_leader(&self, partition: u32, job: Job) -> Result<Done> {
-        let mut message = Message { attempt: self.env.random.next_u64(), partition, job };
+    /// Has a job done for these slots, by whichever partitions have them by then.
+    pub(super) async fn on_slots(&self, slots: SlotRange, job: Job) -> Result<Done> {
+        let (mut left, mut done) = (Some(slots), Done::new());
+        while let Some(open) = left {
+            let (range, slots) = self.env.cluster.view().ranges_in(open).first().copied().ok_or_else(no_leader)?;
+            let (attempt, job) = (self.env.random.next_u64(), job.clone());
+            let message =
+                Message { attempt, partition: range.id, job, slots: (slots != range.slots()).then_some(slots) };
+            if let Some(files) = self.on_leader(message).await? {
+                done.extend(files);
+                left = open.intersect(SlotRange::new(slots.last.0 + 1, open.last.0));
+            }
+        }
+        Ok(done)
+    }
+
+    /// Has a partition's leader do a job, through failovers and moves. `None` if the partition is retired.
+    async fn on_leader(&self, mut message: Message) -> Result<Option<Done>> {
+        let partition = message.partition;
         let mut failing_since = None;
         loop {
             let began = Instant::now();
             let error = match self.attempt(&message).await {
-                Ok(done) => return Ok(done),
+                Ok(done) => return Ok(Some(done)),
+                Err(_) if self.env.cluster.view().is_retired(partition.group()) => return Ok(None),
                 Err(error) => error,
             };
             // A long attempt does not use up the time for retries, but each later one does.
@@ -92,8 +111,7 @@ impl Runtime {
 
     async fn attempt(&self, message: &Message) -> Result<Done> {
         let (cluster, request) = (&self.env.cluster, encode(message)?);
-        let leader =
-            cluster.leader(message.partition).ok_or_else(|| Error::new(Code::NoLeader, "no leader is known"))?;
+        let leader = cluster.leader(message.partition).ok_or_else(no_leader)?;
         loop {
             let answer = match leader == cluster.me() {
                 true => self.answer_backup(&request).await?,
@@ -113,13 +131,14 @@ impl Runtime {
         encode(&self.backups.partitions.poll(attempt, POLL, work).await?.1.transpose())
     }
 
-    async fn lead(&self, Message { attempt, partition, job }: Message) -> Result<Done> {
+    async fn lead(&self, Message { attempt, partition, job, slots }: Message) -> Result<Done> {
         let cluster = &self.env.cluster;
         let port = cluster.run(partition).ok_or_else(|| Error {
             leader: cluster.leader(partition).map(|node| node.to_string()),
             ..Error::new(Code::NotLeader, "this peer does not lead the partition")
         })?;
         port.confirm_entries().await?;
+        let slots = slots.or(cluster.view().range_of(partition).map(|range| range.slots())).ok_or_else(no_leader)?;
         match job {
             Job::CheckEmpty if port.rows.map_sizes().iter().all(|(_, size)| size.entries == 0) => Ok(Vec::new()),
             Job::CheckEmpty => Err(super::restore::not_empty("entries")),
@@ -127,8 +146,8 @@ impl Runtime {
                 let data = Folder::open(&self.env, &below(&url, DATA))?;
                 let prefix = format!("{id}-{partition}-{attempt:016x}");
                 let saved = match snapshot {
-                    Some(snapshot) => self.save_snapshot((snapshot, partition), &data, &prefix).await,
-                    None => self.save_rows(&port, &data, &prefix).await,
+                    Some(snapshot) => self.save_snapshot((snapshot, slots), &data, &prefix).await,
+                    None => self.save_rows((&port, slots), &data, &prefix).await,
                 };
                 // A replica that has moved away has lost its rows on disk, which is no reason to fail the backup.
                 if saved.is_err() && port.has_ended() {
@@ -136,11 +155,11 @@ impl Runtime {
                 }
                 saved
             }
-            Job::Load(load) => self.load_rows(&port, partition, load).await.map(|()| Vec::new()),
+            Job::Load(load) => self.load_rows(&port, (partition, slots), load).await.map(|()| Vec::new()),
         }
     }
 
-    async fn save_rows(&self, port: &RunPort, data: &Folder, prefix: &str) -> Result<Done> {
+    async fn save_rows(&self, (port, slots): (&RunPort, SlotRange), data: &Folder, prefix: &str) -> Result<Done> {
         let capture = Capture::begin(&port.rows, backed_up::is_saved);
         let (mut files, mut cursor) = (Vec::new(), None);
         loop {
@@ -162,7 +181,8 @@ impl Runtime {
             let rows: Vec<Row>;
             (rows, cursor) = scanned.await??;
             let changes = capture.take(if cursor.is_some() { FILE_BYTES } else { 0 })?;
-            for rows in [rows, changes.into_iter().collect()] {
+            for mut rows in [rows, changes.into_iter().collect()] {
+                rows.retain(|(row, _)| slots.contains(Slot(backed_up::slot_of(row))));
                 add_file(&mut files, (data, prefix), rows).await?;
             }
             if cursor.is_none() {
@@ -171,13 +191,12 @@ impl Runtime {
         }
     }
 
-    async fn save_snapshot(&self, (snapshot, partition): (u64, u32), data: &Folder, prefix: &str) -> Result<Done> {
-        let slot = Slot(*slot_range(PartitionId(partition), self.env.cluster.view().partitions()).start());
+    async fn save_snapshot(&self, (snapshot, slots): (u64, SlotRange), data: &Folder, prefix: &str) -> Result<Done> {
         let (links, mut files, mut cursor) = (self.links()?, Vec::new(), None);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         loop {
             let found;
-            (found, cursor) = snapshots::save(&*links, (snapshot, slot), cursor).await?;
+            (found, cursor) = snapshots::save(&*links, (snapshot, slots.first), cursor).await?;
             bytes += found.iter().map(|(row, value)| row.len() + value.len()).sum::<usize>();
             rows.extend(found.into_iter().map(|(row, value)| (row, Some(value))));
             if cursor.is_none() || bytes >= FILE_BYTES {
@@ -190,15 +209,19 @@ impl Runtime {
         }
     }
 
-    async fn load_rows(&self, port: &RunPort, partition: u32, Load { url, files, maps, marker }: Load) -> Result<()> {
+    async fn load_rows(
+        &self,
+        port: &RunPort,
+        (partition, slots): (PartitionId, SlotRange),
+        Load { url, files, maps, marker }: Load,
+    ) -> Result<()> {
         let (cluster, maps) = (&self.env.cluster, BTreeMap::from_iter(maps));
         let data = &Folder::open(&self.env, &below(&url, DATA))?;
-        let slots = slot_range(PartitionId(partition), cluster.view().partitions());
         // A coordinator that was thought dead may ask late, and must not overwrite what has been written since.
-        let loading = lock(&self.backups.loading).entry(partition).or_default().clone();
+        let loading = lock(&self.backups.loading).entry(partition.0).or_default().clone();
         let _only_loader = loading.lock().await;
         commit(port, Vec::new(), true).await?;
-        let loaded = rows::map_row(Slot(*slots.start()), marker, b"loaded");
+        let loaded = rows::map_row(slots.first, marker, b"loaded");
         let is_loaded = port.rows.row_len(&loaded).is_some();
         cluster.refresh().await?;
         if is_loaded || cluster.view().map_by_id(marker).is_none() {
@@ -209,7 +232,7 @@ impl Runtime {
             for (row, value) in file.read(data).await? {
                 // Without a map, the row is one of a map that was dropped before the backup ended.
                 let map = backed_up::map_of(&row).and_then(|id| maps.get(&id));
-                let Some(map) = map.filter(|_| slots.contains(&backed_up::slot_of(&row))) else { continue };
+                let Some(map) = map.filter(|_| slots.contains(Slot(backed_up::slot_of(&row)))) else { continue };
                 let size = ROW_OVERHEAD + row.len() + value.as_ref().map_or(0, Bytes::len);
                 if bytes + size > COMMIT_BYTES && bytes > 0 {
                     commit(port, std::mem::take(&mut restored), true).await?;
@@ -222,6 +245,10 @@ impl Runtime {
         }
         commit(port, vec![(loaded, Some(StoredValue::new(0, Value::utf8("")).encode()))], false).await
     }
+}
+
+fn no_leader() -> Error {
+    Error::new(Code::NoLeader, "no leader is known")
 }
 
 /// Writes the next file, unless there are no rows.

@@ -1,7 +1,7 @@
 //! Verifies a backup, and coordinates its restore into an empty grid.
 //!
 //! While a restore is incomplete, the grid has a map whose name identifies the backup. The same backup can then
-//! be restored again although the grid is no longer empty.
+//! be restored again although the grid is no longer empty, and no partition is split or merged.
 
 use super::format::{DATA, MANIFEST, Manifest, SAVEPOINTS, SavedPipeline};
 use super::partition::{Job, Load};
@@ -11,13 +11,12 @@ use crate::savepoint::Folder;
 use crate::{Checkpoints, PipelineService, Restore};
 use futures::{StreamExt, stream};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{KeyCodec, MapId, MapSpec, PartitionId, ValueCodec};
+use keystead_base::types::{KeyCodec, MapId, MapSpec, SlotRange, ValueCodec};
+use keystead_meta::partitions::RESTORE_MARKER as MARKER;
 use keystead_meta::pipelines::{PIPELINES_VERSION, activate};
-use keystead_meta::ring::slot_range;
 use keystead_meta::{self as meta, MetaView};
 use std::time::Duration;
 
-const MARKER: &str = "incomplete-restore-";
 /// The files that are verified at a time.
 const PARALLEL_READS: usize = 4;
 
@@ -107,19 +106,22 @@ impl Runtime {
             let dropped = || Error::new(Code::NoSuchMap, format!("map {:?} was dropped during the restore", map.name));
             maps.push((map.id, cluster.view().map(&map.name).ok_or_else(dropped)?.clone()));
         }
-        let partitions = cluster.view().partitions();
-        let load = |partition| {
-            let own = slot_range(PartitionId(partition), partitions);
+        let load = |own: SlotRange| {
             let files = manifest.files.iter();
-            let files = files.filter(|file| file.slots.start() <= own.end() && own.start() <= file.slots.end());
+            let files = files.filter(|file| own.overlaps(file.slots.clone().into()));
             Job::Load(Load { url: url.to_owned(), files: files.cloned().collect(), maps: maps.clone(), marker })
         };
         self.on_partitions("restoring maps", activity, load).await
     }
 
-    async fn on_partitions(&self, what: &str, activity: &Activity, job: impl Fn(u32) -> Job + Sync) -> Result<()> {
-        let partitions = self.env.cluster.view().partitions();
-        let jobs = stream::iter(0..partitions).map(|partition| self.on_leader(partition, job(partition)));
+    async fn on_partitions(
+        &self,
+        what: &str,
+        activity: &Activity,
+        job: impl Fn(SlotRange) -> Job + Sync,
+    ) -> Result<()> {
+        let all = Vec::from_iter(self.env.cluster.view().ranges().iter().map(|range| range.slots()));
+        let (partitions, jobs) = (all.len(), stream::iter(all).map(|slots| self.on_slots(slots, job(slots))));
         let mut jobs = jobs.buffer_unordered(self.parallel_partitions());
         for done in 0..partitions {
             activity.set(format!("{what}: {done} of {partitions} partitions"));

@@ -7,10 +7,10 @@ use super::message::{Message, Promise, Report};
 use super::outgoing::Outgoing;
 use crate::layout::Layout;
 use crate::metrics::Meter;
+use crate::shard::ShardPort;
 use crate::{Push, lock};
 use keystead_base::clock::Instant;
 use keystead_base::error::Result;
-use keystead_partition::executor::RunPort;
 use keystead_stream::Timestamp;
 use keystead_stream::engine::Role;
 use std::collections::BTreeMap;
@@ -52,8 +52,8 @@ pub(crate) struct Shared {
 }
 
 pub(crate) struct Endpoint {
-    pub partition: u32,
-    pub port: RunPort,
+    pub shard: u32,
+    pub port: ShardPort,
     /// Differs for each start of the instance.
     pub start: u64,
     /// Wakes the task that runs the stages.
@@ -65,9 +65,9 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    pub fn new(layout: Arc<Layout>, partition: u32, port: RunPort, start: u64) -> Self {
+    pub fn new(layout: Arc<Layout>, shard: u32, port: ShardPort, start: u64) -> Self {
         let (wake, stepped, shared) = Default::default();
-        Endpoint { partition, port, start, wake, stepped, layout, shared }
+        Endpoint { shard, port, start, wake, stepped, layout, shared }
     }
 
     pub fn shared(&self) -> MutexGuard<'_, Shared> {
@@ -87,7 +87,7 @@ impl Endpoint {
         };
     }
 
-    /// Handles a chunk or acknowledgement for this partition, and adds the answers to `send`.
+    /// Handles a chunk or acknowledgement for this shard, and adds the answers to `send`.
     pub(super) fn receive(&self, message: Message, now: Instant, send: &mut Vec<Message>) {
         let edges = &self.layout.graph.edges;
         let mut shared = self.shared();
@@ -117,7 +117,7 @@ impl Endpoint {
         }
     }
 
-    /// What this partition promises now.
+    /// What this shard promises now.
     pub(super) fn report(&self) -> Report {
         let graph = &self.layout.graph;
         let nothing = Promise { watermark: Timestamp::MAX, least_active: Timestamp::MAX, greatest: Timestamp::MIN };
@@ -138,6 +138,6 @@ impl Endpoint {
         let is_drained = |node: usize| self.port.rows.pipeline_size(self.layout.outbox(node)).entries == 0;
         let done = nodes.iter().all(|promise| promise.watermark == Timestamp::MAX)
             && (0..nodes.len()).filter(|node| graph.nodes[*node].role != Role::Subscription).all(is_drained);
-        Report { partition: self.partition, term: self.port.term, start: self.start, done, nodes }
+        Report { shard: self.shard, term: self.port.term, start: self.start, done, nodes }
     }
 }

@@ -31,7 +31,7 @@ pub(crate) enum Conclusion {
     Failed(Error),
 }
 
-/// Where a partition's instance runs.
+/// Where a shard's instance runs.
 #[derive(Clone, Copy)]
 struct Route {
     node: NodeId,
@@ -41,7 +41,7 @@ struct Route {
 }
 
 struct State {
-    /// By partition.
+    /// By shard.
     routes: Vec<Option<Route>>,
     /// The instances here, with the report that was last sent for each.
     local: BTreeMap<u32, (Arc<Endpoint>, Option<Report>)>,
@@ -65,10 +65,10 @@ pub(crate) struct Hub {
 impl Hub {
     pub fn new(layout: Arc<Layout>, cluster: Arc<dyn Cluster>, epoch: Arc<AtomicU64>) -> Self {
         let state = State {
-            routes: vec![None; layout.partitions as usize],
+            routes: vec![None; layout.shards as usize],
             local: BTreeMap::new(),
             links: BTreeMap::new(),
-            promises: Promises::new(&layout.graph, layout.partitions),
+            promises: Promises::new(&layout.graph, layout.shards),
         };
         let watermarks = layout.graph.nodes.iter().map(|_| AtomicI64::new(Timestamp::MIN.0)).collect();
         let conclusion = watch::Sender::new(None);
@@ -80,20 +80,20 @@ impl Hub {
         Timestamp(self.watermarks[node].load(Ordering::Acquire))
     }
 
-    /// The instance of a partition, if it runs here.
-    pub fn endpoint(&self, partition: u32) -> Option<Arc<Endpoint>> {
-        lock(&self.state).local.get(&partition).map(|(endpoint, _)| endpoint.clone())
+    /// The instance of a shard, if it runs here.
+    pub fn endpoint(&self, shard: u32) -> Option<Arc<Endpoint>> {
+        lock(&self.state).local.get(&shard).map(|(endpoint, _)| endpoint.clone())
     }
 
-    /// Whether an instance has been heard of in every partition.
-    pub fn knows_all_partitions(&self) -> bool {
+    /// Whether an instance has been heard of in every shard.
+    pub fn knows_all_shards(&self) -> bool {
         lock(&self.state).routes.iter().all(Option::is_some)
     }
 
     /// Connects an instance until the guard is dropped.
     pub fn connect(self: &Arc<Self>, endpoint: Arc<Endpoint>) -> Connection {
         let mut state = lock(&self.state);
-        state.local.insert(endpoint.partition, (endpoint.clone(), None));
+        state.local.insert(endpoint.shard, (endpoint.clone(), None));
         let mut unacknowledged = Vec::new();
         for (outgoing, _) in endpoint.shared().senders.values_mut() {
             outgoing.resend(|_| true, Instant::now(), &mut unacknowledged);
@@ -103,7 +103,7 @@ impl Hub {
         Connection { hub: self.clone(), endpoint }
     }
 
-    /// Sends chunks and acknowledgements to the partitions that they are for.
+    /// Sends chunks and acknowledgements to the shards that they are for.
     pub fn send(&self, messages: Vec<Message>) {
         if !messages.is_empty() {
             self.route(&mut lock(&self.state), messages, true);
@@ -128,16 +128,16 @@ impl Hub {
         while !messages.is_empty() {
             let mut answers = Vec::new();
             for message in messages {
-                let partition = match &message {
+                let shard = match &message {
                     Message::Chunk(chunk) => Some(chunk.receiver),
                     Message::Ack(ack) => {
                         self.layout.graph.edges.get(ack.edge).map(|edge| self.layout.host(edge.from, ack.sender))
                     }
                     Message::Report(_) => None,
                 };
-                let Some(partition) = partition else { continue };
-                let route = state.routes.get(partition as usize).copied().flatten();
-                match (route.filter(|route| route.node != self.me && may_forward), state.local.get(&partition)) {
+                let Some(shard) = shard else { continue };
+                let route = state.routes.get(shard as usize).copied().flatten();
+                match (route.filter(|route| route.node != self.me && may_forward), state.local.get(&shard)) {
                     (Some(route), _) => self.link(state, route.node).send(message),
                     (None, Some((endpoint, _))) => endpoint.receive(message, now, &mut answers),
                     (None, None) => {}
@@ -157,7 +157,7 @@ impl Hub {
     fn take_report(&self, state: &mut State, node: NodeId, report: &Report) {
         state.promises.take(report);
         let now = Instant::now();
-        let Some(route) = state.routes.get_mut(report.partition as usize) else { return };
+        let Some(route) = state.routes.get_mut(report.shard as usize) else { return };
         if route.is_some_and(|known| known.term > report.term && now < known.heard + ROUTE_EXPIRES) {
             return;
         }
@@ -173,7 +173,7 @@ impl Hub {
             shared
                 .senders
                 .values_mut()
-                .for_each(|(outgoing, _)| outgoing.resend(|to| to == report.partition, now, &mut resent));
+                .for_each(|(outgoing, _)| outgoing.resend(|to| to == report.shard, now, &mut resent));
         }
         self.route(state, resent, true);
     }
@@ -248,7 +248,9 @@ impl Hub {
         for link in state.links.values().filter(|link| link.take_failure()) {
             let there =
                 (0..).zip(&state.routes).filter(|(_, route)| route.is_some_and(|route| route.node == link.node));
-            there.for_each(|(partition, _)| self.cluster.suspect_leader(partition));
+            there.for_each(|(shard, _)| {
+                self.cluster.suspect_leader(self.cluster.partition_of(self.layout.slots(shard)))
+            });
         }
     }
 }
@@ -261,7 +263,7 @@ pub(crate) struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // The partition's next instance may have connected already.
+        // The shard's next instance may have connected already.
         lock(&self.hub.state).local.retain(|_, (endpoint, _)| !Arc::ptr_eq(endpoint, &self.endpoint));
     }
 }

@@ -1,4 +1,4 @@
-//! The receiving ends of one stage's channels in one partition. Pure.
+//! The receiving ends of one stage's channels in one shard. Pure.
 
 use super::message::{Ack, Chunk};
 use bytes::Bytes;

@@ -17,7 +17,7 @@ const REPORT: u8 = 3;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Chunk {
     pub edge: usize,
-    /// The split, or the sending stage's partition.
+    /// The split, or the sending stage's shard.
     pub sender: u32,
     pub receiver: u32,
     /// The end of the channel's previous chunk; 0 if the sender knows that all earlier records are committed.
@@ -39,12 +39,12 @@ pub(crate) struct Ack {
     pub resend: bool,
 }
 
-/// What one partition promises. It also tells the other peers where the partition runs.
+/// What one shard promises. It also tells the other peers where the shard runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Report {
-    pub partition: u32,
+    pub shard: u32,
     pub term: u64,
-    /// Differs for each start of the partition's instance.
+    /// Differs for each start of the shard's instance.
     pub start: u64,
     /// Its input has ended, and all of its output has been delivered.
     pub done: bool,
@@ -52,10 +52,10 @@ pub(crate) struct Report {
     pub nodes: Vec<Promise>,
 }
 
-/// What one partition says about one node.
+/// What one shard says about one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Promise {
-    /// Every record that the node has yet to deliver from this partition is late, or not older than this.
+    /// Every record that the node has yet to deliver from this shard is late, or not older than this.
     pub watermark: Timestamp,
     /// The least watermark of its open splits that are not idle; `MAX` without one. Idle splits follow it.
     pub least_active: Timestamp,
@@ -93,8 +93,8 @@ impl Message {
             Message::Ack(Ack { edge, sender, receiver, next, resend }) => {
                 head(ACK, &[*edge as u64, (*sender).into(), (*receiver).into(), *next, (*resend).into()]);
             }
-            Message::Report(Report { partition, term, start, done, nodes }) => {
-                head(REPORT, &[(*partition).into(), *term, *start, (*done).into(), nodes.len() as u64]);
+            Message::Report(Report { shard, term, start, done, nodes }) => {
+                head(REPORT, &[(*shard).into(), *term, *start, (*done).into(), nodes.len() as u64]);
                 let times = nodes.iter().flat_map(|node| [node.watermark, node.least_active, node.greatest]);
                 times.for_each(|time| put_signed(out, time.0));
             }
@@ -121,12 +121,12 @@ impl Message {
                 resend: take(rest)? == 1,
             }),
             REPORT => {
-                let (partition, term, start, done) = (small(rest)?, take(rest)?, take(rest)?, take(rest)? == 1);
+                let (shard, term, start, done) = (small(rest)?, take(rest)?, take(rest)?, take(rest)? == 1);
                 let count = small(rest)?;
                 let mut time = || take_signed(rest).map(Timestamp);
                 let promise = |_| Some(Promise { watermark: time()?, least_active: time()?, greatest: time()? });
                 let nodes = (0..count).map(promise).collect::<Option<_>>()?;
-                Message::Report(Report { partition, term, start, done, nodes })
+                Message::Report(Report { shard, term, start, done, nodes })
             }
             _ => return None,
         })

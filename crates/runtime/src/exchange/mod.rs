@@ -1,6 +1,6 @@
-//! Moves records between partitions exactly once, and watermarks behind them.
+//! Moves records between shards exactly once, and watermarks behind them.
 //!
-//! A channel leads from one sender (a split, or a stage in one partition) over one edge to one partition. Every record
+//! A channel leads from one sender (a split, or a stage in one shard) over one edge to one shard. Every record
 //! has a position that rises per sender and is the same at every replay. A [`Chunk`] names the end of the chunk before
 //! it, so the receiver notices gaps; it skips positions that it has, commits its new position together with the
 //! records' effects, and then acknowledges. The sender keeps chunks until then. Any message may be lost or repeated.

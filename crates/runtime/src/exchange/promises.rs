@@ -1,4 +1,4 @@
-//! The promises of all partitions, and the watermarks that follow from them. Pure.
+//! The promises of all shards, and the watermarks that follow from them. Pure.
 //!
 //! Every peer keeps this table, so there is no coordinator to fail over. A promise stays true even if it
 //! arrives late or from a deposed leader, so the highest counts. A missing one counts as minus infinity.
@@ -10,7 +10,7 @@ use keystead_stream::engine::{Graph, Role};
 const UNKNOWN: Promise = Promise { watermark: Timestamp::MIN, least_active: Timestamp::MIN, greatest: Timestamp::MIN };
 
 pub(super) struct Promises {
-    /// By partition, then by node.
+    /// By shard, then by node.
     table: Vec<Vec<Promise>>,
     done: Vec<bool>,
     /// By node: the nodes that send to it.
@@ -22,7 +22,7 @@ pub(super) struct Promises {
 }
 
 impl Promises {
-    pub fn new(graph: &Graph, partitions: u32) -> Self {
+    pub fn new(graph: &Graph, shards: u32) -> Self {
         let nodes = 0..graph.nodes.len();
         let senders = |node| graph.inputs(node).map(|edge| graph.edges[edge].from).collect();
         let upstream: Vec<Vec<usize>> = nodes.clone().map(senders).collect();
@@ -42,10 +42,10 @@ impl Promises {
             sources.sort_unstable();
             sources.dedup();
         }
-        let partitions = partitions as usize;
+        let shards = shards as usize;
         Promises {
-            table: vec![vec![UNKNOWN; nodes.len()]; partitions],
-            done: vec![false; partitions],
+            table: vec![vec![UNKNOWN; nodes.len()]; shards],
+            done: vec![false; shards],
             upstream,
             related,
             followers: nodes.filter(|node| matches!(graph.nodes[*node].role, Role::Follow(_))).collect(),
@@ -53,18 +53,18 @@ impl Promises {
     }
 
     pub fn take(&mut self, report: &Report) {
-        let partition = report.partition as usize;
-        let Some(known) = self.table.get_mut(partition) else { return };
+        let shard = report.shard as usize;
+        let Some(known) = self.table.get_mut(shard) else { return };
         for (known, new) in known.iter_mut().zip(&report.nodes) {
             *known = Promise { watermark: known.watermark.max(new.watermark), ..*new };
         }
-        self.done[partition] |= report.done;
+        self.done[shard] |= report.done;
     }
 
     /// By node: a stage's input watermark; for a source, the watermark that its idle splits may assume.
     pub fn watermarks(&self) -> Vec<Timestamp> {
         let of = |nodes: &[usize]| {
-            let promises = self.table.iter().flat_map(|partition| nodes.iter().map(|node| partition[*node]));
+            let promises = self.table.iter().flat_map(|shard| nodes.iter().map(|node| shard[*node]));
             promises.fold(Promise { watermark: Timestamp::MAX, least_active: Timestamp::MAX, ..UNKNOWN }, |all, one| {
                 Promise {
                     watermark: all.watermark.min(one.watermark),
@@ -79,7 +79,7 @@ impl Promises {
             sources => sources.least_active,
         };
         let mut watermarks: Vec<Timestamp> = self.upstream.iter().zip(&self.related).map(watermark).collect();
-        // A map has one watermark, however its changes are spread over the partitions.
+        // A map has one watermark, however its changes are spread over the shards.
         for node in &self.followers {
             let own = of(&[*node]);
             let if_idle = if own.least_active == Timestamp::MAX { watermarks[*node] } else { Timestamp::MIN };
@@ -88,7 +88,7 @@ impl Promises {
         watermarks
     }
 
-    /// Whether the pipeline has finished in every partition.
+    /// Whether the pipeline has finished in every shard.
     pub fn is_finished(&self) -> bool {
         self.done.iter().all(|done| *done)
     }

@@ -95,11 +95,11 @@ fn a_stage_gets_the_least_promise_and_an_idle_split_follows_the_active_ones() {
     let nodes = vec![node(Role::Source { splits: 2, idle_after_ms: None }), node(Role::Operator)];
     let graph = Graph { nodes, edges: vec![Edge { from: 0, to: 1, routing: Routing::Keyed }], ..Graph::default() };
     let mut promises = Promises::new(&graph, 2);
-    let mut report = |partition, time, is_idle| {
+    let mut report = |shard, time, is_idle| {
         let watermark = Timestamp(time);
         let promise =
             Promise { watermark, least_active: if is_idle { Timestamp::MAX } else { watermark }, greatest: watermark };
-        promises.take(&Report { partition, term: 1, start: 1, done: false, nodes: vec![promise; 2] });
+        promises.take(&Report { shard, term: 1, start: 1, done: false, nodes: vec![promise; 2] });
         promises.watermarks().into_iter().map(|watermark| watermark.0).collect::<Vec<_>>()
     };
     assert_eq!(report(0, 10, false), [i64::MIN; 2], "the other partition has promised nothing");
@@ -114,7 +114,7 @@ fn frames_have_golden_bytes_and_damage_is_refused() {
     let messages = vec![
         Message::Chunk(Chunk { edge: 1, sender: 2, receiver: 3, after: 4, end: 5, count: 6, records: "r".into() }),
         Message::Ack(Ack { edge: 1, sender: 2, receiver: 3, next: 300, resend: true }),
-        Message::Report(Report { partition: 1, term: 2, start: 3, done: true, nodes: vec![promise] }),
+        Message::Report(Report { shard: 1, term: 2, start: 3, done: true, nodes: vec![promise] }),
     ];
     let frame = encode_frame(9, 0, &messages);
     let golden =

@@ -1,6 +1,6 @@
-//! An instance: everything that one pipeline runs in one partition, for one run of that partition's executor.
+//! An instance: everything that one pipeline runs in one shard, for one run of that shard's executor.
 //!
-//! It is built from the partition's committed rows and dropped whole when the run ends. Nothing leaves it (records,
+//! It is built from the shard's committed rows and dropped whole when the run ends. Nothing leaves it (records,
 //! acknowledgements, promises, sink output) before the step that produced it has been committed.
 
 mod attempt;
@@ -22,13 +22,14 @@ use super::pool::Pool;
 use super::runtime::Env;
 use super::savepoint::Gate;
 use super::stored::ProgressRow;
+use crate::shard::ShardPort;
 use futures::future::{BoxFuture, try_join_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::MapDescriptor;
 use keystead_meta::pipelines::RestoreRow;
-use keystead_partition::executor::{Commit, RunPort};
+use keystead_partition::executor::Commit;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Plan;
 use keystead_stream::engine::{Code as NodeCode, Dataflow, Output, Section};
@@ -48,7 +49,7 @@ pub(super) struct Launched {
     /// The revision of its meta row.
     pub revision: u64,
     pub restore: Option<RestoreRow>,
-    /// Made when the first partition here loads the savepoint.
+    /// Made when the first shard here loads the savepoint.
     pub plan: tokio::sync::OnceCell<Arc<Plan>>,
 }
 
@@ -74,16 +75,16 @@ impl From<Error> for Stop {
     }
 }
 
-/// Runs a pipeline in a partition until the run ends.
-pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) {
-    let _only_instance = pipeline.env.exclusive((pipeline.layout.launch, partition, None)).await;
-    let gate = match pipeline.env.gates.get(&pipeline.layout, partition, &port) {
+/// Runs a pipeline in a shard until the run ends.
+pub(super) async fn run(pipeline: Arc<Launched>, shard: u32, port: ShardPort) {
+    let _only_instance = pipeline.env.exclusive((pipeline.layout.launch, shard, None)).await;
+    let gate = match pipeline.env.gates.get(&pipeline.layout, shard, &port) {
         Ok(gate) => gate,
         Err(error) => return pipeline.hub.conclude(Conclusion::Failed(error)),
     };
     loop {
         let start = pipeline.env.random.next_u64();
-        let endpoint = Arc::new(Endpoint::new(pipeline.layout.clone(), partition, port.clone(), start));
+        let endpoint = Arc::new(Endpoint::new(pipeline.layout.clone(), shard, port.clone(), start));
         let instance = Instance { pipeline: pipeline.clone(), endpoint, gate: gate.clone() };
         let mut connection = None;
         let work = async {
@@ -99,7 +100,7 @@ pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) 
         match stop {
             Some(Stop::Restart(error)) => {
                 if !port.has_ended() {
-                    tracing::warn!(pipeline = pipeline.layout.name, partition, %error, "a pipeline restarts in a partition");
+                    tracing::warn!(pipeline = pipeline.layout.name, shard, %error, "a pipeline restarts in a partition");
                 }
                 instance.endpoint.set_error(0, u32::MAX, Some(error.brief()));
                 clock::sleep(RESTART_AFTER).await;
@@ -114,7 +115,7 @@ pub(super) async fn run(pipeline: Arc<Launched>, partition: u32, port: RunPort) 
 }
 
 impl Instance {
-    /// Restores the stages, splits and sinks of this partition, and returns their tasks.
+    /// Restores the stages, splits and sinks of this shard, and returns their tasks.
     async fn load(&self) -> Result<Vec<BoxFuture<'_, Result<(), Stop>>>, Stop> {
         // An earlier instance in this run may have a commit in flight. Commits are applied in order, so after this
         // empty one the rows no longer change by themselves.
@@ -130,7 +131,7 @@ impl Instance {
         for (node, code) in self.pipeline.dataflow.code().iter().enumerate() {
             match code {
                 NodeCode::Source(_) => {
-                    for split in self.layout().senders(node, self.endpoint.partition) {
+                    for split in self.layout().senders(node, self.endpoint.shard) {
                         tasks.push(Box::pin(reader::Split::load(self, node, split)?.work()));
                     }
                 }
@@ -142,7 +143,7 @@ impl Instance {
     }
 
     async fn watch_journals(&self) -> Result<(), Stop> {
-        let mut journals = self.endpoint.port.journals.clone();
+        let mut journals = self.endpoint.port.journals();
         while journals.changed().await.is_ok() {
             self.endpoint.wake.notify_one();
         }
@@ -181,14 +182,14 @@ impl Instance {
             port.fixed_slot = replicated.map(|map| slot_in(&map, &[]).0);
         }
         let origin = format!("{}/{:016x}/{sender}", layout.graph.nodes[node].uid, layout.launch);
-        Ok(Output::new(ports, layout.partitions, self.endpoint.partition, origin))
+        Ok(Output::new(ports, layout.shards, self.endpoint.shard, origin))
     }
 
     async fn commit(&self, commit: Commit) -> Result<()> {
         self.gate.commit(&self.pipeline.env, self.pipeline.revision, commit).await
     }
 
-    /// The unacknowledged output that a stage or sink may have in this partition.
+    /// The unacknowledged output that a stage or sink may have in this shard.
     fn window(&self) -> usize {
         self.layout().window(self.endpoint.port.rows.memory().limit())
     }

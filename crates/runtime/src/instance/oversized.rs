@@ -3,8 +3,7 @@
 use super::Instance;
 use super::publish::letter_write;
 use keystead_base::error::Result;
-use keystead_base::types::{Eviction, MapDescriptor, PartitionId, StoredValue};
-use keystead_meta::ring::slot_range;
+use keystead_base::types::{Eviction, MapDescriptor, StoredValue};
 use keystead_partition::executor::{Commit, MapWrite};
 use keystead_partition::rows::map_row;
 use keystead_stream::engine::{ErrorPolicy, dead_letter};
@@ -12,7 +11,7 @@ use keystead_stream::{Error, ErrorKind};
 use std::ops::RangeInclusive;
 
 pub(super) struct Oversized {
-    /// This partition's share of the map's bytes.
+    /// This shard's share of the map's bytes.
     share: u64,
     map: MapDescriptor,
     letters: MapDescriptor,
@@ -24,17 +23,17 @@ pub(super) struct Oversized {
 impl Oversized {
     /// `None` unless the node writes a map that refuses entries for their size, under the policy `DeadLetter`.
     pub fn of(instance: &Instance, node: usize) -> Result<Option<Oversized>> {
-        let (layout, partition) = (instance.layout(), instance.endpoint.partition);
+        let (layout, shard) = (instance.layout(), instance.endpoint.shard);
         let last = layout.graph.nodes.len() - 1;
         let sets_aside = layout.graph.on_error == ErrorPolicy::DeadLetter && node != last;
         let refuses = |map: &MapDescriptor| map.options.max_bytes > 0 && map.options.eviction == Eviction::None;
         let Some(map) = instance.map_of(node)?.filter(|map| sets_aside && refuses(map)) else { return Ok(None) };
         Ok(instance.map_of(last)?.map(|letters| Oversized {
-            share: map.options.shares(layout.partitions).1,
+            share: map.options.shares(instance.endpoint.port.count).1,
             map,
             letters,
-            slots: slot_range(PartitionId(partition), layout.partitions),
-            origin: format!("{}/{:016x}/{partition}", layout.graph.nodes[node].uid, layout.launch),
+            slots: layout.slots(shard).numbers(),
+            origin: format!("{}/{:016x}/{shard}", layout.graph.nodes[node].uid, layout.launch),
         }))
     }
 

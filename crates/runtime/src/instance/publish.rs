@@ -5,8 +5,7 @@ use crate::exchange::Chunk;
 use crate::host::slot_in;
 use crate::stored::OutboxRow;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{MapDescriptor, PartitionId, Value, ValueCodec};
-use keystead_meta::ring::slot_range;
+use keystead_base::types::{MapDescriptor, Value, ValueCodec};
 use keystead_partition::executor::{Commit, MapWrite};
 use keystead_stream::BatchId;
 use keystead_stream::engine::{Cursor, Publisher, Record, publish_or_refuse};
@@ -16,7 +15,7 @@ use std::sync::Arc;
 
 /// The dead letters of one commit. Further records are refused again at the next attempt.
 const LETTER_BYTES: usize = 1 << 20;
-/// The suffixes that are tried for a key. With one slot to a partition, all of them miss once in 10^27 keys.
+/// The suffixes that are tried for a key. With one slot to a shard, all of them miss once in 10^27 keys.
 const SUFFIXES: u32 = 1 << 20;
 
 /// A batch that has not been published because of some of its records.
@@ -59,7 +58,7 @@ pub(super) async fn publish(
         Err(error) => return Ok(Err(error)),
     };
     let map = instance.map_of(graph.nodes.len() - 1)?.ok_or_else(|| Error::internal("no map for dead letters"))?;
-    let slots = slot_range(PartitionId(instance.endpoint.partition), instance.layout().partitions);
+    let slots = instance.endpoint.port.rows.slots.numbers();
     let launch = instance.layout().launch;
     // A restore numbers the records of each inherited batch from 0.
     let origin = if id.launch == launch { String::new() } else { format!("{:016x}/", id.launch) };

@@ -5,7 +5,7 @@
 use super::stage::{Effects, RunningStage};
 use crate::Push;
 use crate::errors::coded;
-use crate::host::PartitionHost;
+use crate::host::ShardHost;
 use crate::pool::Heartbeat;
 use crate::stored::producer_key;
 use keystead_base::error::{Code, Error, Result};
@@ -36,7 +36,7 @@ impl RunningStage {
 
     pub fn step_pushes(
         &mut self,
-        host: &PartitionHost,
+        host: &ShardHost,
         heartbeat: &Heartbeat,
         commit: &mut Commit,
     ) -> keystead_stream::Result<Effects> {
@@ -76,14 +76,7 @@ impl RunningStage {
 }
 
 impl Accepted {
-    fn add(
-        &mut self,
-        push: &Push,
-        stage: &mut Stage,
-        io: &mut StepIo<'_>,
-        host: &PartitionHost,
-        id: u32,
-    ) -> Result<()> {
+    fn add(&mut self, push: &Push, stage: &mut Stage, io: &mut StepIo<'_>, host: &ShardHost, id: u32) -> Result<()> {
         let stored = match self.next.get(&push.producer) {
             Some(next) => Some(*next),
             None => host.rows.get(&producer_key(id, &push.producer))?.and_then(|row| decode_number(&row)),

@@ -1,6 +1,6 @@
-//! Loads a partition's share of a savepoint before its instance starts, a few MiB at a time.
+//! Loads a shard's share of a savepoint before its instance starts, a few MiB at a time.
 //!
-//! A last commit marks the partition as restored. Until then a new leader begins again and writes the same rows.
+//! A last commit marks the shard as restored. Until then a new leader begins again and writes the same rows.
 
 use super::publish::{Refused, publish};
 use super::{Instance, Stop};
@@ -38,20 +38,20 @@ async fn plan(instance: &Instance, restore: &RestoreRow, folder: &Folder) -> Res
         let error = Error::new(Code::ConditionFailed, "the savepoint has been replaced since the launch");
         return Err(error.at(folder.url()).remedy("cancel the pipeline and restore it again"));
     }
-    let plan = Plan::new(saved, &instance.pipeline.dataflow, instance.layout().partitions, restore.may_drop);
+    let plan = Plan::new(saved, &instance.pipeline.dataflow, instance.layout().shards, restore.may_drop);
     plan.map(Arc::new).map_err(|error| folder.refusal(&error))
 }
 
 async fn load_all(instance: &Instance, restore: &RestoreRow) -> Result<(), Stop> {
-    let (pipeline, layout, partition) = (&instance.pipeline, instance.layout(), instance.endpoint.partition);
+    let (pipeline, layout, shard) = (&instance.pipeline, instance.layout(), instance.endpoint.shard);
     let folder = Folder::open(&pipeline.env, &restore.url)?;
     let plan = pipeline.plan.get_or_try_init(|| plan(instance, restore, &folder)).await?.clone();
     let rows_of = |node| NodeRows {
         timers: layout.id(node),
         progress: layout.progress(node),
-        senders: layout.senders(node, partition),
+        senders: layout.senders(node, shard),
     };
-    let mut restorer = Restorer::new(plan.clone(), partition, (0..layout.graph.nodes.len()).map(rows_of).collect());
+    let mut restorer = Restorer::new(plan.clone(), shard, (0..layout.graph.nodes.len()).map(rows_of).collect());
     for step in restorer.steps() {
         wait_for_memory(instance).await;
         let _permit = pipeline.env.transfers.acquire().await;
@@ -100,14 +100,13 @@ async fn wait_for_memory(instance: &Instance) {
 /// Stores records that were in flight for their stage or subscription, or publishes them to their sink. Returns how
 /// many of them became dead letters.
 async fn hand_over(instance: &Instance, plan: &Plan, pending: Pending) -> Result<u64, Stop> {
-    let (layout, receiver) = (instance.layout(), instance.endpoint.partition);
+    let (layout, receiver) = (instance.layout(), instance.endpoint.shard);
     let Pending { edge, origin, end, count, records } = pending;
     let node = layout.graph.edges[edge].to;
     let sender = if layout.is_external(node) { receiver } else { layout.inherited_sender(edge) };
     let chunks = vec![Chunk { edge, sender, receiver, after: 0, end, count, records }];
     let row = OutboxRow { end, floor: Timestamp::MIN, chunks };
-    let (NodeCode::Sink(publisher), Some((partition, sealed))) = (&instance.pipeline.dataflow.code()[node], origin)
-    else {
+    let (NodeCode::Sink(publisher), Some((shard, sealed))) = (&instance.pipeline.dataflow.code()[node], origin) else {
         let (mut writes, id) = (Writes::default(), layout.outbox(node));
         match layout.is_external(node) {
             true => row.store(id, &mut writes),
@@ -119,10 +118,14 @@ async fn hand_over(instance: &Instance, plan: &Plan, pending: Pending) -> Result
     let sink = layout.graph.nodes[node].uid.clone();
     let id = match sealed {
         // The old pipeline may have published it, so it keeps its id.
-        Some(number) => {
-            BatchId { pipeline: plan.saved().pipeline.clone(), launch: plan.saved().launch, sink, partition, number }
-        }
-        None => BatchId { pipeline: layout.name.clone(), launch: !layout.launch, sink, partition, number: 0 },
+        Some(number) => BatchId {
+            pipeline: plan.saved().pipeline.clone(),
+            launch: plan.saved().launch,
+            sink,
+            partition: shard,
+            number,
+        },
+        None => BatchId { pipeline: layout.name.clone(), launch: !layout.launch, sink, partition: shard, number: 0 },
     };
     let (mut batch, mut dead_letters) = (Arc::new(vec![row]), 0);
     loop {

@@ -1,4 +1,4 @@
-//! Hands one partition's committed output to a sink, in batches whose content is fixed before they are published.
+//! Hands one shard's committed output to a sink, in batches whose content is fixed before they are published.
 //!
 //! One commit seals a batch; then it is published; a second commit deletes it. A new leader that finds a sealed batch
 //! publishes exactly that batch again, so an idempotent sink sees every record once. Records that the sink refuses leave
@@ -17,15 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Publisher>) -> Result<(), Stop> {
-    let (layout, partition) = (instance.layout(), instance.endpoint.partition);
-    let mut progress = instance.progress(node, partition)?;
+    let (layout, shard) = (instance.layout(), instance.endpoint.shard);
+    let mut progress = instance.progress(node, shard)?;
     let store = |progress: &ProgressRow| {
         let mut commit = Commit::default();
-        progress.store(layout.progress(node), partition, &mut commit.writes).map(|()| commit)
+        progress.store(layout.progress(node), shard, &mut commit.writes).map(|()| commit)
     };
-    // A partition publishes the output that it inherits before its instance starts. Newer output must not overtake it.
-    while instance.pipeline.restore.is_some() && progress.batches == 0 && !instance.pipeline.hub.knows_all_partitions()
-    {
+    // A shard publishes the output that it inherits before its instance starts. Newer output must not overtake it.
+    while instance.pipeline.restore.is_some() && progress.batches == 0 && !instance.pipeline.hub.knows_all_shards() {
         clock::sleep(layout.commit_interval()).await;
     }
     loop {
@@ -39,26 +38,26 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
             instance.commit(store(&ProgressRow { sealed: Some(end), ..progress.clone() })?).await?;
         }
         let (pipeline, sink) = (layout.name.clone(), layout.graph.nodes[node].uid.clone());
-        let id = BatchId { pipeline, launch: layout.launch, sink, partition, number: progress.batches };
+        let id = BatchId { pipeline, launch: layout.launch, sink, partition: shard, number: progress.batches };
         let (mut batch, mut backoff) = (Arc::new(batch), RETRY);
         loop {
             let Refused { rest, letters, mut commit } = match publish(instance, &publisher, &id, &batch).await? {
                 Ok(None) => break,
                 Ok(Some(refused)) => refused,
                 Err(error) => {
-                    instance.retry_or_fail((node, partition), &error, &mut backoff).await?;
+                    instance.retry_or_fail((node, shard), &error, &mut backoff).await?;
                     continue;
                 }
             };
             let counted =
                 ProgressRow { events_in: progress.events_in + letters, sealed: Some(end), ..progress.clone() };
-            counted.store(layout.progress(node), partition, &mut commit.writes)?;
+            counted.store(layout.progress(node), shard, &mut commit.writes)?;
             rest.iter().for_each(|row| row.store(layout.outbox(node), &mut commit.writes));
             instance.commit(commit).await?;
             instance.count(node, &progress, &ProgressRow { dead_letters: letters, ..counted.clone() });
             (progress, batch) = (counted, Arc::new(rest));
         }
-        instance.endpoint.set_error(node, partition, None);
+        instance.endpoint.set_error(node, shard, None);
         let events = batch.iter().map(OutboxRow::count).sum::<u64>();
         let published = ProgressRow {
             position: end,
@@ -89,8 +88,7 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
             stepped.await;
             continue;
         }
-        let has_ended =
-            |stage: &usize| endpoint.sender(*stage, endpoint.partition, |out| out.watermark == Timestamp::MAX);
+        let has_ended = |stage: &usize| endpoint.sender(*stage, endpoint.shard, |out| out.watermark == Timestamp::MAX);
         if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) || instance.gate.is_held() {
             return;
         }

@@ -1,4 +1,4 @@
-//! One stage in one partition: computes its part of a step, and isolates the event that makes it fail.
+//! One stage in one shard: computes its part of a step, and isolates the event that makes it fail.
 //!
 //! The committed rows are the undo log. After a failure the operator is dropped and the items before the failing one
 //! are processed again and committed. The next step meets that item first, and if it fails again the error policy
@@ -11,7 +11,7 @@ use super::oversized::Oversized;
 use crate::errors::unavailable;
 use crate::exchange::{Ack, PushRequest, Received, Settled};
 use crate::host::value_codec;
-use crate::host::{PartitionHost, slot_in};
+use crate::host::{ShardHost, slot_in};
 use crate::layout::Layout;
 use crate::pool::Heartbeat;
 use crate::stored::{OutboxRow, ProgressRow};
@@ -77,7 +77,7 @@ impl RunningStage {
     /// Processes input, if `takes_input`, and timers, and adds the writes to `commit`. An error changes nothing.
     pub fn step(
         &mut self,
-        host: &PartitionHost,
+        host: &ShardHost,
         watermark: Timestamp,
         takes_input: bool,
         heartbeat: &Heartbeat,
@@ -197,12 +197,7 @@ impl RunningStage {
     }
 
     /// Adds the stage's writes, output and progress to the commit. Returns the output for other stages.
-    pub fn finish(
-        &mut self,
-        host: &PartitionHost,
-        mut writes: Writes,
-        commit: &mut Commit,
-    ) -> Result<Option<OutboxRow>> {
+    pub fn finish(&mut self, host: &ShardHost, mut writes: Writes, commit: &mut Commit) -> Result<Option<OutboxRow>> {
         self.stage.keep();
         let (emitted, rejected) = self.out.take_counts();
         self.progress.events_out += emitted;
@@ -289,7 +284,7 @@ impl Operator for MapSink {
 fn map_writes(
     map: &MapDescriptor,
     codec: ValueCodec,
-    host: &PartitionHost,
+    host: &ShardHost,
     sections: Vec<Section>,
 ) -> Result<Vec<MapWrite>> {
     let mut writes = Vec::new();

@@ -6,7 +6,7 @@ use super::stage::{Effects, FIRST_LIMIT, MapSink, RunningStage};
 use super::{Instance, RETRY, Stop};
 use crate::errors::cut;
 use crate::exchange::{Chunk, Inbox, Message, Outgoing, Received};
-use crate::host::PartitionHost;
+use crate::host::ShardHost;
 use crate::pool::Heartbeat;
 use crate::stored::OutboxRow;
 use keystead_base::clock::{self, Instant};
@@ -25,7 +25,7 @@ use std::time::Duration;
 const TRIM_AFTER: Duration = Duration::from_secs(1);
 /// Further stages wait for the next step when a commit has this size.
 const COMMIT_BYTES: usize = 1 << 20;
-/// The cache budget of one pipeline across all partitions, on a peer without a memory limit.
+/// The cache budget of one pipeline across all shards, on a peer without a memory limit.
 const CACHE_BYTES: usize = 512 << 20;
 /// The wall clock is read again after this time, since it may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ enum Need {
 
 pub(super) struct Stepper<'a> {
     instance: &'a Instance,
-    host: PartitionHost,
+    host: ShardHost,
     stages: Vec<RunningStage>,
     schedules: Vec<Schedule>,
     /// Deletes of delivered outbox rows, and since when they wait.
@@ -83,8 +83,7 @@ impl Drop for Account {
 impl<'a> Stepper<'a> {
     pub async fn load(instance: &'a Instance) -> Result<Self, Stop> {
         let (endpoint, layout) = (&instance.endpoint, instance.layout());
-        let host =
-            PartitionHost::new(endpoint.port.rows.clone(), instance.pipeline.env.cluster.maps(), endpoint.partition);
+        let host = ShardHost::new(endpoint.port.rows.clone(), instance.pipeline.env.cluster.maps());
         let mut stages = Vec::new();
         for node in 0..layout.graph.nodes.len() {
             stages.extend(load_stage(instance, node, &host).await?);
@@ -348,7 +347,7 @@ impl<'a> Stepper<'a> {
         let memory = &self.account.memory;
         let total = memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        if cached(&self.stages) > total / self.instance.layout().partitions as usize {
+        if cached(&self.stages) > total / self.instance.layout().shards as usize {
             self.stages.iter_mut().for_each(|stage| stage.stage.drop_caches());
         }
         let bytes = cached(&self.stages) + self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum::<usize>();
@@ -356,10 +355,10 @@ impl<'a> Stepper<'a> {
     }
 }
 
-/// Restores a node's stage in this partition, if it has one, and registers its channels.
-async fn load_stage(instance: &Instance, node: usize, host: &PartitionHost) -> Result<Option<RunningStage>, Stop> {
+/// Restores a node's stage in this shard, if it has one, and registers its channels.
+async fn load_stage(instance: &Instance, node: usize, host: &ShardHost) -> Result<Option<RunningStage>, Stop> {
     let (endpoint, layout) = (&instance.endpoint, instance.pipeline.layout.clone());
-    let Some(&sender) = layout.senders(node, endpoint.partition).first() else { return Ok(None) };
+    let Some(&sender) = layout.senders(node, endpoint.shard).first() else { return Ok(None) };
     let map = instance.map_of(node)?;
     let (create, out) = match &instance.pipeline.dataflow.code()[node] {
         Code::Operator { create, .. } => (create.clone(), instance.output(node, sender)?),

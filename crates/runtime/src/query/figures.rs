@@ -1,4 +1,4 @@
-//! The figures of `pipeline show`: each leader reports its partition, and the peer that was asked adds them up.
+//! The figures of `pipeline show`: each leader reports its shard, and the peer that was asked adds them up.
 
 use super::{Answer, Leader, Request};
 use crate::metrics::BACKLOG_GAUGE;
@@ -7,19 +7,18 @@ use crate::stored::ProgressRow;
 use keystead_base::clock::Instant;
 use keystead_base::error::Result;
 use keystead_meta::pipelines::{PipelineRow, PipelineState};
-use keystead_partition::journal::Follower;
 use keystead_stream::engine::{Metrics, Node, Role};
 use keystead_stream::{Progress, Timestamp};
 use keystead_wire::report::{PipelineInfo, PipelineReport, StageReport};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Partitions without a leader for this long are reported as missing.
+/// Shards without a leader for this long are reported as missing.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The distinct errors that are shown for a stage.
 const MAX_ERRORS: usize = 4;
 
-/// One node's figures in one or more partitions.
+/// One node's figures in one or more shards.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Figures {
     events_in: u64,
@@ -94,13 +93,12 @@ impl Figures {
 
 impl Runtime {
     pub(crate) async fn report(&self, row: &PipelineRow, info: PipelineInfo) -> PipelineReport {
-        let requests =
-            (0..self.env.cluster.view().partitions()).map(|partition| (partition, Request::Figures)).collect();
+        let requests = (0..self.env.cluster.view().shards(row)).map(|shard| (shard, Request::Figures)).collect();
         let (mut totals, mut missing_partitions) = (vec![Figures::default(); row.graph.nodes.len()], Vec::new());
-        for (partition, answer) in (0..).zip(self.ask(row, requests, Instant::now() + TIMEOUT).await) {
+        for (shard, answer) in (0..).zip(self.ask(row, requests, Instant::now() + TIMEOUT).await) {
             match answer {
                 Ok(Answer::Figures(nodes)) => totals.iter_mut().zip(nodes).for_each(|(total, one)| total.add(one)),
-                _ => missing_partitions.push(partition),
+                _ => missing_partitions.push(shard),
             }
         }
         let now_ms = self.env.clock.unix_ms();
@@ -138,11 +136,11 @@ impl Leader<'_> {
     fn stored_figures(&self, node: usize) -> Result<Figures> {
         let (layout, rows) = (self.layout, &self.port.rows);
         let mut figures = Figures::default();
-        for sender in layout.senders(node, self.partition) {
+        for sender in layout.senders(node, self.shard) {
             figures.add(Figures::of(ProgressRow::load(rows, layout.progress(node), sender)?));
         }
-        if let Some(follower) = Follower::load(rows, layout.id(node))? {
-            figures.metrics.gauge(BACKLOG_GAUGE, follower.backlog(rows)? as f64);
+        if let Some(follower) = rows.follower(layout.id(node))? {
+            figures.metrics.gauge(BACKLOG_GAUGE, follower.backlog(&rows.replica)? as f64);
         }
         let has_finished = self.row.state == PipelineState::Finished;
         figures.watermark = if has_finished { Some(Timestamp::MAX) } else { figures.watermark };

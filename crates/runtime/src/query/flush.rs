@@ -14,20 +14,20 @@ use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
 use keystead_meta::MetaView;
 use keystead_meta::pipelines::{PipelineRow, PipelineState};
-use keystead_partition::journal::{self, Follower};
+use keystead_partition::journal::{self};
 use keystead_stream::Timestamp;
 use keystead_stream::engine::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A partition that is not drained answers after this time, and is asked again.
+/// A shard that is not drained answers after this time, and is asked again.
 const LONG_POLL: Duration = Duration::from_millis(250);
 const ASK_FOR: Duration = Duration::from_secs(1);
-/// The wait ends when no partition has made progress for this long.
+/// The wait ends when no shard has made progress for this long.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a node must reach in one partition. The positions are fixed at first sight, so later writes add no waiting.
+/// What a node must reach in one shard. The positions are fixed at first sight, so later writes add no waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Goal {
     watermark: Timestamp,
@@ -99,7 +99,7 @@ impl Runtime {
         Ok(stopped)
     }
 
-    /// Waits until every partition keeps a journal for a new pipeline.
+    /// Waits until every shard keeps a journal for a new pipeline.
     pub(crate) async fn wait_until_following(&self, row: &PipelineRow) -> Result<()> {
         let Some(node) = row.graph.nodes.iter().position(|node| matches!(node.role, Role::Follow(_))) else {
             return Ok(());
@@ -142,9 +142,9 @@ impl Runtime {
         Ok(())
     }
 
-    /// Returns the lowest and highest output watermark of the node's partitions.
+    /// Returns the lowest and highest output watermark of the node's shards.
     async fn drain_node(&self, row: &PipelineRow, node: usize, goal: Goal) -> Result<(Timestamp, Timestamp)> {
-        let mut open: Vec<(u32, Goal)> = (0..self.env.cluster.view().partitions()).map(|at| (at, goal)).collect();
+        let mut open: Vec<(u32, Goal)> = (0..self.env.cluster.view().shards(row)).map(|at| (at, goal)).collect();
         let (mut least, mut most, mut progressed) = (Timestamp::MAX, Timestamp::MIN, Instant::now());
         while !open.is_empty() {
             self.check_running(row)?;
@@ -194,18 +194,17 @@ impl Leader<'_> {
         if is_constant(stage) {
             let promise = endpoint.shared().senders.get(&(node, 0)).map(|(outgoing, _)| outgoing.promise());
             return Ok(promise.is_none_or(|promise| promise == Timestamp::MAX).then_some(Timestamp::MAX));
-        } else if let (Role::Follow(spec), Some(follower)) = (&stage.role, Follower::load(rows, self.layout.id(node))?)
-        {
+        } else if let (Role::Follow(spec), Some(follower)) = (&stage.role, rows.follower(self.layout.id(node))?) {
             // It has yet to join the map that has replaced this one.
             if self.runtime.env.cluster.view().map(&spec.map).is_some_and(|map| map.id != follower.map) {
                 return Ok(None);
             }
-            head = journal::head(rows, follower.map)?;
+            head = journal::head(&rows.replica, follower.journal())?;
         }
         // The journal of such a map starts at 0.
         goal.input = Some(goal.input.unwrap_or(head).min(head));
         let shared = endpoint.shared();
-        let sender = shared.senders.get(&(node, self.partition));
+        let sender = shared.senders.get(&(node, self.shard));
         let (settled, (outgoing, _)) = shared.settled.get(&node).zip(sender).ok_or_else(unexpected)?;
         goal.steps = settled.steps;
         if settled.watermark >= Some(goal.watermark) && Some(settled.input) >= goal.input {

@@ -1,4 +1,4 @@
-//! Clients' requests to the leaders of a pipeline's partitions: state, figures, pushes and subscriptions.
+//! Clients' requests to the leaders of a pipeline's shards: state, figures, pushes and subscriptions.
 //!
 //! Requests for one peer travel together, and each is retried until its deadline when leaders change. A leader answers
 //! from its applied rows, so paused and finished pipelines need no instance.
@@ -19,14 +19,15 @@ use super::layout::Layout;
 use super::runtime::Runtime;
 use super::savepoint::{Order, Saving};
 use super::service::Push;
+use crate::shard::ShardPort;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
-use keystead_base::types::NodeId;
+use keystead_base::types::{NodeId, PartitionId};
 use keystead_meta::pipelines::PipelineRow;
-use keystead_partition::executor::RunPort;
+use keystead_meta::ring::slot_range;
 use keystead_wire::report::Output;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,7 @@ const ATTEMPT: Duration = Duration::from_secs(2);
 /// The output that one peer returns for one poll.
 const PAGE_BYTES: usize = 512 << 10;
 
-/// What is asked of one partition.
+/// What is asked of one shard.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
     /// The rows of one key.
@@ -80,7 +81,7 @@ enum Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Answer {
-    /// The rows of each key, and the row key at which a scan continues in this partition.
+    /// The rows of each key, and the row key at which a scan continues in this shard.
     Rows {
         keys: Vec<state::KeyRows>,
         next: Option<Bytes>,
@@ -108,32 +109,33 @@ struct Query {
     requests: Vec<(u32, Request)>,
 }
 
-/// A partition that is led here, while it answers.
+/// A shard that is led here, while it answers.
 struct Leader<'a> {
     runtime: &'a Runtime,
     row: &'a PipelineRow,
     layout: &'a Layout,
-    partition: u32,
-    port: RunPort,
+    shard: u32,
+    port: ShardPort,
 }
 
 impl Runtime {
-    /// Asks one partition.
-    async fn ask_one(&self, row: &PipelineRow, partition: u32, request: Request, until: Instant) -> Result<Answer> {
-        self.ask(row, vec![(partition, request)], until).await.pop().unwrap_or_else(|| Err(unexpected()))
+    /// Asks one shard.
+    async fn ask_one(&self, row: &PipelineRow, shard: u32, request: Request, until: Instant) -> Result<Answer> {
+        self.ask(row, vec![(shard, request)], until).await.pop().unwrap_or_else(|| Err(unexpected()))
     }
 
-    /// Asks partitions at least once, and again until the deadline. The answers are in the order of the requests.
+    /// Asks shards at least once, and again until the deadline. The answers are in the order of the requests.
     async fn ask(&self, row: &PipelineRow, requests: Vec<(u32, Request)>, until: Instant) -> Vec<Result<Answer>> {
         let cluster = &self.env.cluster;
-        let no_leader =
-            |partition| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {partition}"));
-        let mut answers: Vec<_> = requests.iter().map(|(partition, _)| Err(no_leader(*partition))).collect();
+        let count = cluster.view().shards(row);
+        let host = |at: usize| cluster.partition_of(slot_range(PartitionId(requests[at].0), count).into());
+        let no_leader = |shard| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {shard}"));
+        let mut answers: Vec<_> = requests.iter().map(|(shard, _)| Err(no_leader(*shard))).collect();
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         loop {
             let mut by_peer: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
             for at in (0..requests.len()).filter(|at| is_retried(&answers[*at])) {
-                cluster.leader(requests[at].0).into_iter().for_each(|node| by_peer.entry(node).or_default().push(at));
+                cluster.leader(host(at)).into_iter().for_each(|node| by_peer.entry(node).or_default().push(at));
             }
             let timeout = until.saturating_duration_since(Instant::now()).clamp(ATTEMPT / 4, ATTEMPT);
             let calls = by_peer.iter().map(|(node, asked)| {
@@ -147,8 +149,8 @@ impl Runtime {
                     let reply = replies.as_mut().map_err(|error| error.clone());
                     answers[*at] = reply.and_then(|replies| replies.next().unwrap_or_else(|| Err(unexpected())));
                     if let Some(error) = answers[*at].as_mut().err().filter(|error| is_misrouted(error)) {
-                        cluster.redirect(requests[*at].0, error.leader.take().and_then(|leader| leader.parse().ok()));
-                        cluster.suspect_leader(requests[*at].0);
+                        cluster.redirect(host(*at), error.leader.take().and_then(|leader| leader.parse().ok()));
+                        cluster.suspect_leader(host(*at));
                     }
                 }
             }
@@ -189,23 +191,23 @@ impl Runtime {
                 .get(&query.name)
                 .map(|each| &each.row)
                 .filter(|row| row.launch == query.launch)?;
-            Some((row.clone(), Layout::new(row, view.partitions())))
+            Some((row.clone(), Layout::new(row, &view)))
         };
         if find().is_none() {
             cluster.refresh().await?;
         }
         let (row, layout) = find().ok_or_else(|| no_such_pipeline(&query.name))?;
         let (row, layout, budget) = (&row, &layout, &AtomicUsize::new(PAGE_BYTES));
-        let answers = query.requests.into_iter().map(|(partition, request)| async move {
-            let at = || format!("partition {partition}");
-            let Some(port) = cluster.run(partition) else {
-                let leader = cluster.leader(partition).map(|node| node.to_string());
+        let answers = query.requests.into_iter().map(|(shard, request)| async move {
+            let at = || format!("partition {shard}");
+            let Some(port) = cluster.shard(layout, shard) else {
+                let leader = cluster.leader(cluster.partition_of(layout.slots(shard))).map(|node| node.to_string());
                 return Err(Error {
                     leader,
                     ..Error::new(Code::NotLeader, "this peer does not lead the partition").at(at())
                 });
             };
-            let leader = Leader { runtime: self, row, layout, partition, port };
+            let leader = Leader { runtime: self, row, layout, shard, port };
             let late = match request {
                 Request::Push { .. } => Error::new(Code::Overloaded, "the pipeline takes no events at the moment")
                     .remedy("push the same events again; `keystead pipeline show` names the stage that is behind"),
@@ -218,9 +220,9 @@ impl Runtime {
 }
 
 impl Leader<'_> {
-    /// The pipeline's instance in this partition, while it runs.
+    /// The pipeline's instance in this shard, while it runs.
     fn endpoint(&self) -> Option<Arc<Endpoint>> {
-        self.runtime.launched(self.layout.launch)?.ok()?.hub.endpoint(self.partition)
+        self.runtime.launched(self.layout.launch)?.ok()?.hub.endpoint(self.shard)
     }
 
     async fn answer(&self, request: Request, budget: &AtomicUsize) -> Result<Answer> {

@@ -35,8 +35,8 @@ impl Runtime {
             let what = format!("a push holds at most {MAX_PUSH_EVENTS} events and {MAX_PUSH_BYTES} bytes");
             return Err(Error::new(Code::TooLarge, what).remedy("push fewer or smaller events at a time"));
         }
-        let partition = Layout::new(row, self.env.cluster.view().partitions()).host(node, 0);
-        match self.ask_one(row, partition, Request::Push { node, push }, until).await? {
+        let shard = Layout::new(row, &self.env.cluster.view()).host(node, 0);
+        match self.ask_one(row, shard, Request::Push { node, push }, until).await? {
             Answer::Pushed(next) => Ok(next),
             _ => Err(unexpected()),
         }

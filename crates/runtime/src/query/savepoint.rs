@@ -1,4 +1,4 @@
-//! What the coordinator of a savepoint asks of the partitions' leaders.
+//! What the coordinator of a savepoint asks of the shards' leaders.
 
 use super::{Answer, Leader, Request, unexpected};
 use crate::runtime::Runtime;
@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A partition without a leader for this long fails the attempt.
+/// A shard without a leader for this long fails the attempt.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks a partition how it stands.
+/// Asks a shard how it stands.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Probe {
     /// It first permanently stops the writers of this revision of the pipeline.
@@ -38,9 +38,9 @@ pub(crate) struct Probed {
 }
 
 impl Runtime {
-    /// By partition.
+    /// By shard.
     pub(crate) async fn probe(&self, row: &PipelineRow, probe: Probe, time: Duration) -> Result<Vec<Probed>> {
-        let requests = (0..self.env.cluster.view().partitions()).map(|at| (at, Request::Probe(probe))).collect();
+        let requests = (0..self.env.cluster.view().shards(row)).map(|at| (at, Request::Probe(probe))).collect();
         let answers = self.ask(row, requests, Instant::now() + time).await.into_iter();
         answers
             .map(|answer| if let Answer::Probed(probed) = answer? { Ok(probed) } else { Err(unexpected()) })
@@ -59,7 +59,7 @@ impl Runtime {
 
 impl Leader<'_> {
     pub(super) fn gate(&self) -> Result<Arc<Gate>> {
-        self.runtime.env.gates.get(self.layout, self.partition, &self.port)
+        self.runtime.env.gates.get(self.layout, self.shard, &self.port)
     }
 
     pub(super) fn is_restored(&self) -> Result<bool> {
@@ -87,7 +87,7 @@ impl Leader<'_> {
         let mut followed = 0;
         for (node, _) in self.layout.graph.nodes.iter().enumerate().filter(|(_, it)| matches!(it.role, Role::Follow(_)))
         {
-            followed += ProgressRow::load(&self.port.rows, self.layout.progress(node), self.partition)?.events_in;
+            followed += ProgressRow::load(&self.port.rows, self.layout.progress(node), self.shard)?.events_in;
         }
         Ok(Answer::Probed(Probed { epoch: gate.epoch(), is_restored: self.is_restored()?, is_drained, followed }))
     }

@@ -3,7 +3,7 @@
 
 use super::{Answer, Leader, Request, not_found, unexpected};
 use crate::errors::coded;
-use crate::host::PartitionHost;
+use crate::host::ShardHost;
 use crate::layout::Layout;
 use crate::runtime::Runtime;
 use crate::service::StateKey;
@@ -55,13 +55,13 @@ impl Runtime {
             (StateKey::Text(text), Some(keys)) => keys.to_stored(&text).map(Bytes::from),
         };
         let key = key.map_err(|error| coded(&error).remedy("correct the key"))?;
-        let partition = partition_of(Slot(Scope::of(&key).slot), self.env.cluster.view().partitions()).0;
-        let answer = self.ask_one(row, partition, Request::Get { id: state.id, key }, until).await?;
+        let shard = partition_of(Slot(Scope::of(&key).slot), self.env.cluster.view().shards(row)).0;
+        let answer = self.ask_one(row, shard, Request::Get { id: state.id, key }, until).await?;
         let Answer::Rows { keys, .. } = answer else { return Err(unexpected()) };
         Ok(StatePage::new(state.format, state.entries(keys)?, None))
     }
 
-    /// The cursor is the partition (4, big-endian) and the row key at which the scan continues in it.
+    /// The cursor is the shard (4, big-endian) and the row key at which the scan continues in it.
     pub(crate) async fn scan(
         &self,
         row: &PipelineRow,
@@ -70,26 +70,25 @@ impl Runtime {
         limit: usize,
         until: Instant,
     ) -> Result<StatePage> {
-        let (state, partitions) = (self.queried(row, state)?, self.env.cluster.view().partitions());
+        let (state, shards) = (self.queried(row, state)?, self.env.cluster.view().shards(row));
         let cursor = cursor.unwrap_or(Bytes::from_static(&[0; 4]));
-        let first =
-            cursor.first_chunk().map(|partition| u32::from_be_bytes(*partition)).filter(|first| *first < partitions);
+        let first = cursor.first_chunk().map(|shard| u32::from_be_bytes(*shard)).filter(|first| *first < shards);
         let invalid =
             || Error::new(Code::InvalidToken, "the cursor is not one of this scan").remedy("start without one");
-        let (mut partition, mut from) = (first.ok_or_else(invalid)?, cursor.slice(4..));
+        let (mut shard, mut from) = (first.ok_or_else(invalid)?, cursor.slice(4..));
         let (limit, mut entries, mut bytes) = (limit.clamp(1, MAX_PAGE_KEYS), Vec::new(), 0);
         loop {
             let request = Request::Scan { id: state.id, from, limit: limit - entries.len() };
-            let Answer::Rows { keys, next } = self.ask_one(row, partition, request, until).await? else {
+            let Answer::Rows { keys, next } = self.ask_one(row, shard, request, until).await? else {
                 return Err(unexpected());
             };
             let found = state.entries(keys)?;
             bytes += found.iter().map(|entry| entry.key.len() + entry.value.len()).sum::<usize>();
             entries.extend(found);
-            (partition, from) = next.map_or((partition + 1, Bytes::new()), |next| (partition, next));
+            (shard, from) = next.map_or((shard + 1, Bytes::new()), |next| (shard, next));
             let is_page_full = entries.len() >= limit || bytes >= PAGE_BYTES || !from.is_empty();
-            if partition == partitions || is_page_full || Instant::now() + super::ATTEMPT / 4 >= until {
-                let next = (partition < partitions).then(|| [&partition.to_be_bytes()[..], &from].concat().into());
+            if shard == shards || is_page_full || Instant::now() + super::ATTEMPT / 4 >= until {
+                let next = (shard < shards).then(|| [&shard.to_be_bytes()[..], &from].concat().into());
                 return Ok(StatePage::new(state.format, entries, next));
             }
         }
@@ -122,7 +121,7 @@ impl Runtime {
             _ => None,
         };
         Ok(Queried {
-            id: Layout::new(row, 1).state(node, index),
+            id: Layout::with_shards(row, 1).state(node, index),
             format,
             view: view.ok_or_else(unexpected)?,
             json_keys,
@@ -173,10 +172,10 @@ impl Leader<'_> {
     }
 
     /// Reads after a leadership check, on a thread that may wait for values on disk.
-    async fn read_rows(&self, read: impl FnOnce(&PartitionHost) -> Result<Answer> + Send + 'static) -> Result<Answer> {
+    async fn read_rows(&self, read: impl FnOnce(&ShardHost) -> Result<Answer> + Send + 'static) -> Result<Answer> {
         self.port.confirm().await?;
         let env = &self.runtime.env;
-        let mut host = PartitionHost::new(self.port.rows.clone(), env.cluster.maps(), self.partition);
+        let mut host = ShardHost::new(self.port.rows.clone(), env.cluster.maps());
         host.tick(env.clock.unix_ms());
         let answer = run_on(&env.threads, ThreadKind::Backend, move || read(&host)).await?;
         // A replica that has stopped leading may be installing a snapshot, whose rows are of different moments.
@@ -193,7 +192,7 @@ fn size(rows: &[(Bytes, Bytes)]) -> usize {
 }
 
 /// All rows of a key, of one moment.
-fn key_rows(host: &PartitionHost, id: u32, key: &[u8]) -> Result<KeyRows> {
+fn key_rows(host: &ShardHost, id: u32, key: &[u8]) -> Result<KeyRows> {
     const ATTEMPTS: usize = 8;
     const MAX_ROWS: usize = KEY_BYTES / ROW_BYTES + 1;
     let prefix = rows::key(Table::State, id, Scope::of(key), &[]);
@@ -204,9 +203,10 @@ fn key_rows(host: &PartitionHost, id: u32, key: &[u8]) -> Result<KeyRows> {
             return Err(Error::new(Code::TooLarge, what).remedy("write large state to a map or to files instead"));
         }
         // Values on disk are loaded outside the lock, so a step that was applied meanwhile may have mixed two moments.
-        let (applied, has_cold) = (host.rows.applied_now(), host.rows.any_cold(before.iter().map(|(row, _)| &row[..])));
+        let (applied, has_cold) =
+            (host.rows.replica.applied_now(), host.rows.replica.any_cold(before.iter().map(|(row, _)| &row[..])));
         let found = host.scan(&prefix, &prefix, MAX_ROWS).map_err(|error| coded(&error))?;
-        if found.len() <= 1 && before.len() <= 1 || !has_cold || host.rows.applied_now() == applied {
+        if found.len() <= 1 && before.len() <= 1 || !has_cold || host.rows.replica.applied_now() == applied {
             let rows = found.into_iter().map(|(row, value)| (row.slice(prefix.len()..), value)).collect();
             return Ok(KeyRows { key: Bytes::copy_from_slice(key), rows, now: host.now });
         }

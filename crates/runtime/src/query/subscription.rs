@@ -1,6 +1,6 @@
-//! Reads and acknowledges the outputs of a subscription, which stay in each partition's outbox until then.
+//! Reads and acknowledges the outputs of a subscription, which stay in each shard's outbox until then.
 //!
-//! A token is: version (1) | launch | node | per partition: 0 if it has not been read, else 1 + the position at which
+//! A token is: version (1) | launch | node | per shard: 0 if it has not been read, else 1 + the position at which
 //! reading continues; all as varints.
 
 use super::{Answer, Leader, Request, find_node, unexpected};
@@ -23,7 +23,7 @@ const VERSION: u8 = 1;
 /// A poll that finds nothing asks again after a pause that doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(80);
-/// A page takes no further partition at this size, so that it stays below gRPC's usual limit of 4 MiB.
+/// A page takes no further shard at this size, so that it stays below gRPC's usual limit of 4 MiB.
 const PAGE_BYTES: usize = 1 << 20;
 /// What an output takes in a page besides its payload.
 const OUTPUT_BYTES: usize = 40;
@@ -32,7 +32,7 @@ const OUTPUT_BYTES: usize = 40;
 struct Token {
     launch: u64,
     node: usize,
-    /// By partition.
+    /// By shard.
     next: Vec<Option<u64>>,
 }
 
@@ -59,7 +59,7 @@ impl Runtime {
     fn token(&self, row: &PipelineRow, sink: &str, bytes: Option<&[u8]>) -> Result<Token> {
         let node = find_node(row, sink, "subscription", |role| *role == Role::Subscription)?;
         let mut token =
-            Token { launch: row.launch, node, next: vec![None; self.env.cluster.view().partitions() as usize] };
+            Token { launch: row.launch, node, next: vec![None; self.env.cluster.view().shards(row) as usize] };
         if bytes.is_some_and(|bytes| token.restore(bytes).is_none()) {
             let what = format!("the token is not one of subscription {sink:?} in this launch of {:?}", row.name);
             return Err(Error::new(Code::InvalidToken, what).remedy("subscribe without a token"));
@@ -95,15 +95,15 @@ impl Runtime {
         }
     }
 
-    /// Asks every partition once, and says whether all have answered with all that they have.
+    /// Asks every shard once, and says whether all have answered with all that they have.
     async fn read_once(&self, row: &PipelineRow, token: &mut Token, is_final: bool) -> Result<(Vec<Output>, bool)> {
         let mut order: Vec<u32> = (0..token.next.len() as u32).collect();
-        // The first partitions fill the page, so each must get its turn.
+        // The first shards fill the page, so each must get its turn.
         order.rotate_left((self.env.random.next_u64() % token.next.len().max(1) as u64) as usize);
         let read = |at: &u32| (*at, Request::Read { node: token.node, from: token.next[*at as usize], is_final });
         let answers = self.ask(row, order.iter().map(read).collect(), Instant::now()).await;
         let (mut page, mut bytes, mut is_complete) = (Vec::new(), 0, true);
-        for (partition, answer) in order.into_iter().zip(answers) {
+        for (shard, answer) in order.into_iter().zip(answers) {
             if bytes >= PAGE_BYTES || super::is_retried(&answer) {
                 is_complete = false;
                 continue;
@@ -111,7 +111,7 @@ impl Runtime {
             let Answer::Outputs { outputs, next, has_more } = answer? else { return Err(unexpected()) };
             bytes += outputs.iter().map(|output| OUTPUT_BYTES + output.json.len()).sum::<usize>();
             page.extend(outputs);
-            token.next[partition as usize] = Some(next);
+            token.next[shard as usize] = Some(next);
             is_complete &= !has_more;
         }
         Ok((page, is_complete))
@@ -125,8 +125,8 @@ impl Runtime {
         until: Instant,
     ) -> Result<()> {
         let Token { node, next, .. } = self.token(row, sink, Some(token))?;
-        let read = (0..).zip(next).filter_map(|(partition, next)| Some((partition, next.filter(|next| *next > 0)?)));
-        let requests = read.map(|(partition, next)| (partition, Request::Acknowledge { node, next })).collect();
+        let read = (0..).zip(next).filter_map(|(shard, next)| Some((shard, next.filter(|next| *next > 0)?)));
+        let requests = read.map(|(shard, next)| (shard, Request::Acknowledge { node, next })).collect();
         self.ask(row, requests, until).await.into_iter().try_for_each(|answer| answer.map(drop))
     }
 }
@@ -144,8 +144,7 @@ impl Leader<'_> {
             self.port.confirm().await?;
         }
         let rows = &self.port.rows;
-        let acknowledged =
-            || ProgressRow::load(rows, self.layout.progress(node), self.partition).map(|row| row.position);
+        let acknowledged = || ProgressRow::load(rows, self.layout.progress(node), self.shard).map(|row| row.position);
         let first = from.map_or_else(acknowledged, Ok)?;
         let (mut outputs, mut next, mut has_more) = (Vec::new(), first, false);
         'rows: while let Some(row) = OutboxRow::load(rows, self.layout.outbox(node), next, 1)?.pop() {
@@ -159,7 +158,7 @@ impl Leader<'_> {
                     if record.position >= next {
                         budget.store(budget.load(Relaxed).saturating_sub(OUTPUT_BYTES + record.payload.len()), Relaxed);
                         let (position, time, json) = (record.position, record.time, records.slice_ref(record.payload));
-                        outputs.push(Output::new(self.partition, position, time, json));
+                        outputs.push(Output::new(self.shard, position, time, json));
                         next = position + 1;
                     }
                 }
@@ -180,8 +179,8 @@ impl Leader<'_> {
 
     pub(super) async fn acknowledge(&self, node: usize, next: u64) -> Result<Answer> {
         let (layout, rows) = (self.layout, &self.port.rows);
-        let only_writer = self.runtime.env.exclusive((layout.launch, self.partition, Some(node))).await;
-        let before = ProgressRow::load(rows, layout.progress(node), self.partition)?;
+        let only_writer = self.runtime.env.exclusive((layout.launch, self.shard, Some(node))).await;
+        let before = ProgressRow::load(rows, layout.progress(node), self.shard)?;
         if next <= before.position {
             return Ok(Answer::Acknowledged);
         }
@@ -198,7 +197,7 @@ impl Leader<'_> {
             after.events_in += row.count();
         }
         after.events_out = after.events_in;
-        after.store(layout.progress(node), self.partition, &mut commit.writes)?;
+        after.store(layout.progress(node), self.shard, &mut commit.writes)?;
         // The lock outlives a caller that gives up, so that the next acknowledgement reads what this one wrote.
         let (gate, env) = (self.gate()?, self.runtime.env.clone());
         let revision = env.cluster.view().extensions.pipelines.get(&layout.name).map_or(0, |each| each.revision);
@@ -221,8 +220,8 @@ mod tests {
     fn a_token_has_golden_bytes_and_fits_only_its_subscription() {
         let token = Token { launch: 300, node: 2, next: vec![None, Some(0), Some(127)] };
         assert_eq!(&token.encode()[..], b"\x01\xac\x02\x02\x00\x01\x80\x01");
-        let restored = |launch, node, partitions| {
-            let mut empty = Token { launch, node, next: vec![None; partitions] };
+        let restored = |launch, node, shards| {
+            let mut empty = Token { launch, node, next: vec![None; shards] };
             empty.restore(&token.encode()).map(|()| empty)
         };
         assert_eq!(

@@ -1,6 +1,6 @@
 //! Periodic checkpoints: savepoints that build on the one before, and are deleted when newer ones are complete.
 //!
-//! The leader of a pipeline's home partition takes them. The checkpoints of one launch form a series of folders
+//! The leader of a pipeline's home shard takes them. The checkpoints of one launch form a series of folders
 //! `checkpoint-<pipeline>-<launch>-<number>`; the store alone says which exist.
 
 use super::create::Target;
@@ -9,11 +9,11 @@ use super::operations::Reporter;
 use crate::control::find;
 use crate::layout::Layout;
 use crate::runtime::Runtime;
+use crate::shard::ShardPort;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::MetaView;
 use keystead_meta::pipelines::{self, CheckpointsRow, PipelineRow};
-use keystead_partition::executor::RunPort;
 use keystead_stream::engine::savepoint::{METADATA, Metadata, Purpose};
 use keystead_wire::report::Checkpoints;
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ pub(super) fn series_of(folder: &str) -> Option<&str> {
     folder.starts_with(PREFIX).then(|| folder.trim_end_matches(|digit: char| digit.is_ascii_digit()))
 }
 
-/// Takes a running pipeline's checkpoints whenever this peer leads its home partition, until it is dropped.
+/// Takes a running pipeline's checkpoints whenever this peer leads its home shard, until it is dropped.
 pub(crate) async fn take_periodically(runtime: Arc<Runtime>, row: PipelineRow, layout: Arc<Layout>) {
     let Some(schedule) = &row.checkpoints else { return };
     let interval = Duration::from_millis(schedule.interval_ms);
@@ -40,7 +40,7 @@ pub(crate) async fn take_periodically(runtime: Arc<Runtime>, row: PipelineRow, l
     loop {
         clock::sleep(pause).await;
         pause = interval.min(RETRY_AFTER);
-        let Some(port) = runtime.env.cluster.run(layout.home()) else { continue };
+        let Some(port) = runtime.env.cluster.shard(&layout, layout.home()) else { continue };
         let failure = runtime.checkpoint(&row, schedule, &port).await.err();
         match &failure {
             Some(error) => tracing::warn!(pipeline = row.name, %error, "a checkpoint has failed"),
@@ -80,7 +80,7 @@ impl Runtime {
         self.env.cluster.change(&plan).await
     }
 
-    async fn checkpoint(&self, row: &PipelineRow, schedule: &CheckpointsRow, port: &RunPort) -> Result<()> {
+    async fn checkpoint(&self, row: &PipelineRow, schedule: &CheckpointsRow, port: &ShardPort) -> Result<()> {
         let directory = Folder::open(&self.env, &schedule.directory)?;
         let series = format!("{PREFIX}{}-{:016x}-", row.name, row.launch);
         let earlier = read_series(&directory, &series).await?;

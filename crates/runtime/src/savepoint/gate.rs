@@ -1,20 +1,21 @@
-//! Every commit of a pipeline in a partition passes a gate, which takes the partition's cut at the right moment.
+//! Every commit of a pipeline in a shard passes a gate, which takes the shard's cut at the right moment.
 //!
 //! A peer has one epoch per pipeline. Its frames carry it, and a frame with a higher one raises it before its messages
 //! are delivered. A gate that finds the peer's epoch above its own first commits the new epoch, in an entry of its
-//! own. The rows at that entry are the partition's part: nothing from after any other partition's cut has touched
+//! own. The rows at that entry are the shard's part: nothing from after any other shard's cut has touched
 //! them. A new leader reads the epoch from the rows, so it never cuts for the same epoch again.
 
 use super::part::Job;
 use crate::layout::Layout;
 use crate::lock;
 use crate::runtime::Env;
+use crate::shard::ShardPort;
 use crate::stored::CutRow;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::MetaView;
-use keystead_partition::executor::{Commit, RunPort};
+use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::RowKey;
 use keystead_stream::engine::savepoint::{Changes, Images, Item, Size};
 use std::collections::BTreeMap;
@@ -44,12 +45,11 @@ impl Gates {
         lock(&self.epochs).entry(layout.id(0)).or_default().clone()
     }
 
-    /// The gate of a pipeline in one run of a partition.
-    pub fn get(&self, layout: &Layout, partition: u32, port: &RunPort) -> Result<Arc<Gate>> {
+    /// The gate of a pipeline in one run of a shard.
+    pub fn get(&self, layout: &Layout, shard: u32, port: &ShardPort) -> Result<Arc<Gate>> {
         let mut gates = lock(&self.gates);
         let is_wanted = |gate: &&Arc<Gate>| {
-            (gate.layout.id(0), gate.partition, gate.port.term, gate.port.run)
-                == (layout.id(0), partition, port.term, port.run)
+            (gate.layout.id(0), gate.shard, gate.port.term, gate.port.run) == (layout.id(0), shard, port.term, port.run)
         };
         if let Some(gate) = gates.iter().find(is_wanted) {
             return Ok(gate.clone());
@@ -58,7 +58,7 @@ impl Gates {
         peer_epoch.fetch_max(cut.epoch, SeqCst);
         let state = Mutex::new(State { cut, ..State::default() });
         let (layout, port, order) = (layout.clone(), port.clone(), RwLock::default());
-        let gate = Arc::new(Gate { layout, partition, port, peer_epoch, order, state });
+        let gate = Arc::new(Gate { layout, shard, port, peer_epoch, order, state });
         gates.push(gate.clone());
         Ok(gate)
     }
@@ -73,7 +73,7 @@ impl Gates {
         });
     }
 
-    /// Lets go of the partitions' rows when the peer stops.
+    /// Lets go of the shards' rows when the peer stops.
     pub fn clear(&self) {
         lock(&self.gates).drain(..).for_each(|gate| gate.keep_captures(|_| false));
     }
@@ -84,7 +84,7 @@ impl Gates {
     }
 }
 
-/// One cut of one partition.
+/// One cut of one shard.
 pub(super) struct Capture {
     /// It serves the epochs above the first, up to the second.
     epochs: (u64, u64),
@@ -108,8 +108,8 @@ struct State {
 
 pub(crate) struct Gate {
     pub layout: Layout,
-    pub partition: u32,
-    pub port: RunPort,
+    pub shard: u32,
+    pub port: ShardPort,
     peer_epoch: Arc<AtomicU64>,
     /// Commits share it; a cut has it alone.
     order: RwLock<()>,
@@ -138,7 +138,7 @@ impl Gate {
                     .remedy("continue with the pipeline that is restored from it"));
             }
             state.changes.iter_mut().for_each(|changes| changes.note(&commit.writes, state.cut.epoch));
-            state.changes.take_if(|changes| changes.bytes() > budget / self.layout.partitions as usize);
+            state.changes.take_if(|changes| changes.bytes() > budget / self.layout.shards as usize);
         }
         let captures = self.open_captures();
         if captures.is_empty() {
@@ -162,7 +162,7 @@ impl Gate {
         self.peer_epoch.load(SeqCst)
     }
 
-    /// Cuts for an epoch, and for all that this peer has heard of, unless the partition has done so.
+    /// Cuts for an epoch, and for all that this peer has heard of, unless the shard has done so.
     pub(super) async fn cut(&self, env: &Env, epoch: u64) -> Result<()> {
         self.peer_epoch.fetch_max(epoch, SeqCst);
         if lock(&self.state).cut.epoch >= self.epoch() {

@@ -42,7 +42,7 @@ impl Runtime {
         row.restore = Some(RestoreRow { url, launch: saved.launch, epoch: saved.epoch, may_drop });
         self.env.cluster.refresh().await?;
         if !is_launched(&self.env.cluster.view(), &row)? {
-            let (dataflow, partitions) = (self.dataflow_of(&row)?, self.env.cluster.view().partitions());
+            let (dataflow, partitions) = (self.dataflow_of(&row)?, self.env.cluster.view().shards_at_launch());
             let plan = Plan::new(saved, &dataflow, partitions, may_drop).map_err(|error| folder.refusal(&error))?;
             let plan = Arc::new(plan);
             verify(&folder, plan.saved().files().cloned().collect(), Some(plan.clone()), progress).await?;

@@ -1,4 +1,4 @@
-//! Saves one partition's part: scans its rows as they were at the cut, and uploads them as data files.
+//! Saves one shard's part: scans its rows as they were at the cut, and uploads them as data files.
 
 use super::folder::{Folder, store_error};
 use super::gate::{Capture, Gate};
@@ -28,7 +28,7 @@ const END: &[u8] = &[0xFF; 3];
 /// A request waits this long for the part before it answers that the work goes on.
 const LONG_POLL: Duration = Duration::from_millis(250);
 
-/// Asks a partition for its part. It is repeated until the part is saved.
+/// Asks a shard for its part. It is repeated until the part is saved.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub epoch: u64,
@@ -103,7 +103,7 @@ async fn upload(env: &Env, gate: Arc<Gate>, capture: Arc<Capture>, order: &Order
     let _permit = env.transfers.acquire().await;
     let changed = order.base.and_then(|base| gate.changes_after(base));
     let is_delta = changed.is_some();
-    let mut writer = PartWriter::new(order.attempt, gate.partition, is_delta, FILE_BYTES);
+    let mut writer = PartWriter::new(order.attempt, gate.shard, is_delta, FILE_BYTES);
     writer.part.sizes.clone_from(&capture.sizes);
     let (changed, from) = (changed.map(Vec::into_iter), Bytes::new());
     let mut scan = Scan { gate: gate.clone(), capture: capture.clone(), writer, changed, from };
@@ -153,7 +153,7 @@ impl Scan {
         let (mut page, mut bytes) = (Page::new(), 0);
         while page.len() < PAGE_ROWS && bytes < PAGE_BYTES {
             let Some(row) = self.changed.as_mut().and_then(Iterator::next) else {
-                // The partition's own rows are always saved whole.
+                // The shard's own rows are always saved whole.
                 (self.changed, self.from) = (None, Bytes::copy_from_slice(&Scope::OPERATOR.slot.to_be_bytes()));
                 break;
             };

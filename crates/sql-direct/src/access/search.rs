@@ -1,6 +1,6 @@
 //! Runs the search of an index until each partition has given enough rows that pass a filter.
 
-use crate::store::{Entry, Found};
+use crate::store::{Entry, Found, Slots};
 use crate::writer::Work;
 use crate::{RowStore, Target};
 use keystead_index::Search;
@@ -17,7 +17,7 @@ pub type Keep<'a> = &'a (dyn Fn(&[Value]) -> Result<bool> + Sync);
 /// `None` if a partition's index is not complete, or would have to give more than `most` entries.
 pub fn search<'a>(
     (store, target): (&'a dyn RowStore, &'a Target),
-    mut partitions: Vec<u32>,
+    mut partitions: Vec<Slots>,
     mut search: Search,
     keep: Keep<'a>,
     most: usize,

@@ -106,8 +106,7 @@ pub(super) async fn select(
         return Ok(Some(rows));
     }
     let Some(index) = target.choose(conditions, order) else { return Ok(None) };
-    let partitions = (0..store.partition_count()).collect();
-    match search((store, target), partitions, index.search, &passes, MAX_ENTRIES).await {
+    match search((store, target), store.partitions(), index.search, &passes, MAX_ENTRIES).await {
         // The error of a row, which a batch query words.
         Err(error) if error.code().is_none() => Ok(None),
         found => Ok(found?.map(|found| found.into_iter().map(|(_, row)| row).collect())),

@@ -4,7 +4,7 @@ use super::indexed::{Indexed, Place};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::Change;
-use keystead_base::types::{Condition, MapDescriptor, MapId, Slot, StoredValue, Value};
+use keystead_base::types::{Condition, MapDescriptor, MapId, SlotRange, StoredValue, Value};
 use keystead_index::{Column, Search};
 use keystead_transactions::tables::{Changes, Seen};
 use keystead_transactions::{Mark, Named};
@@ -41,7 +41,7 @@ struct Table {
     written: Arc<Written>,
     read: BTreeMap<Bytes, Condition>,
     /// By partition: a scan, or searches.
-    seen: BTreeMap<Slot, Vec<(Mark, Option<Search>)>>,
+    seen: BTreeMap<SlotRange, Vec<(Mark, Option<Search>)>>,
 }
 
 enum Undo {
@@ -186,7 +186,7 @@ impl Buffer {
         is_full && !self.is_strict && self.has_writes()
     }
 
-    pub(super) fn has_scanned(&self, map: MapId, partition: Slot) -> bool {
+    pub(super) fn has_scanned(&self, map: MapId, partition: SlotRange) -> bool {
         let seen = self.tables.get(&map).and_then(|table| table.seen.get(&partition)?.first());
         seen.is_some_and(|(_, search)| search.is_none())
     }
@@ -194,7 +194,7 @@ impl Buffer {
     pub(super) fn note_seen(
         &mut self,
         map: &MapDescriptor,
-        (partition, mark): (Slot, Mark),
+        (partition, mark): (SlotRange, Mark),
         search: Option<&Search>,
     ) -> Result<()> {
         let bytes = search.iter().flat_map(|it| &it.ranges).map(|it| ENTRY_BYTES + it.from.len() + it.to.len()).sum();

@@ -11,9 +11,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use indexed::Place;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::{self, Action, TableOp};
-use keystead_base::types::{Condition, MapDescriptor, MapId, Operation, ReplyBody, Slot, StoredValue, msgpack};
+use keystead_base::types::{Condition, MapDescriptor, MapId, Operation, ReplyBody, SlotRange, StoredValue, msgpack};
 use keystead_index::Search;
 use keystead_node::Node;
+use keystead_sql_direct::store::Slots;
 use keystead_sql_direct::store::{Change, Entry, Expected, Found, RowStore, Version};
 use keystead_sql_direct::{Pages, Transaction};
 use keystead_stream::MapCodec;
@@ -51,23 +52,14 @@ fn as_conflict(error: Error) -> Error {
     if error.code == Code::Compacted { conflict(&error.what) } else { error }
 }
 
-fn first_slot(node: &Node, partition: u32) -> Result<Slot> {
-    node.snapshots.links().partitions().get(partition as usize).copied().ok_or_else(unexpected)
-}
-
 impl Written {
     fn places(&self) -> BTreeSet<Place> {
         self.entries.keys().cloned().map(Place::Key).chain((0..self.appended.len()).map(Place::Appended)).collect()
     }
 
-    /// Those of its rows that are in the partition with this first slot.
-    fn entries_in(
-        &self,
-        node: &Node,
-        (map, partition): (&MapDescriptor, Slot),
-        places: &BTreeSet<Place>,
-    ) -> Vec<Entry> {
-        let is_here = |key: &[u8]| node.snapshots.links().partition_of(slot_in(map, key)) == partition;
+    /// Those of its rows that are in these slots.
+    fn entries_in(&self, (map, slots): (&MapDescriptor, SlotRange), places: &BTreeSet<Place>) -> Vec<Entry> {
+        let is_here = |key: &[u8]| slots.contains(slot_in(map, key));
         let entry = |place: &Place| match place {
             Place::Key(key) if is_here(key) => Some(entry_of(key.clone(), self.entries.get(key)?.1.clone()?)),
             Place::Key(_) => None,
@@ -146,21 +138,21 @@ impl Open {
     async fn search(
         &self,
         node: &Node,
-        (map, partition): (&MapDescriptor, u32),
+        (map, (first, last)): (&MapDescriptor, Slots),
         search: &Search,
         own: &BTreeSet<Place>,
     ) -> Result<Found> {
-        let (slot, snapshot) = (first_slot(node, partition)?, self.snapshot(node).await?.map(|snapshot| snapshot.id));
-        let op = Operation::Table(TableOp { map: map.name.clone(), action: Action::Find(slot, search.clone()) });
-        let looked = look(&**node.snapshots.links(), (snapshot, slot), Some((map.clone(), op))).await?;
+        let (slots, snapshot) = (SlotRange::new(first, last), self.snapshot(node).await?.map(|snapshot| snapshot.id));
+        let op = Operation::Table(TableOp { map: map.name.clone(), action: Action::Find(slots, search.clone()) });
+        let looked = look(&**node.snapshots.links(), (snapshot, slots), Some((map.clone(), op))).await?;
         let (mark, Some(ReplyBody::Task(reply))) = looked else { return Err(unexpected()) };
         let mut found = found_of(msgpack::from_slice(&reply.data).map_err(|_| unexpected())?);
         if let Found::Entries { sorted, irregular, .. } = &mut found {
-            self.shared.buffer.lock().note_seen(map, (slot, mark), Some(search))?;
+            self.shared.buffer.lock().note_seen(map, (slots, mark), Some(search))?;
             let written = self.written(map.id);
             sorted.retain(|entry| !written.entries.contains_key(&entry.key));
             irregular.retain(|entry| !written.entries.contains_key(&entry.key));
-            irregular.extend(written.entries_in(node, (map, slot), own));
+            irregular.extend(written.entries_in((map, slots), own));
         }
         Ok(found)
     }
@@ -170,22 +162,22 @@ impl Open {
         &self,
         node: &Node,
         map: &MapDescriptor,
-        slot: Slot,
+        slots: SlotRange,
     ) -> Result<snapshots::Pages<snapshots::Entries>> {
         let (links, snapshot) = (node.snapshots.links(), self.snapshot(node).await?);
-        if !self.shared.buffer.lock().has_scanned(map.id, slot) {
-            let (mark, _) = look(&**links, (snapshot.as_ref().map(|snapshot| snapshot.id), slot), None).await?;
-            self.shared.buffer.lock().note_seen(map, (slot, mark), None)?;
+        if !self.shared.buffer.lock().has_scanned(map.id, slots) {
+            let (mark, _) = look(&**links, (snapshot.as_ref().map(|snapshot| snapshot.id), slots), None).await?;
+            self.shared.buffer.lock().note_seen(map, (slots, mark), None)?;
         }
-        Ok(snapshots::pages(links.clone(), (snapshot, slot), map.clone(), Bytes::new()))
+        Ok(snapshots::pages(links.clone(), (snapshot, slots), map.clone(), Bytes::new()))
     }
 }
 
 #[async_trait::async_trait]
 #[keystead_macros::outline]
 impl RowStore for Open {
-    fn partition_count(&self) -> u32 {
-        self.shared.host.partition_count()
+    fn partitions(&self) -> Vec<Slots> {
+        RowStore::partitions(&self.shared.host)
     }
 
     async fn entries(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Entry>> {
@@ -204,7 +196,7 @@ impl RowStore for Open {
         .await
     }
 
-    async fn find(&self, map: &str, partitions: &[u32], search: &Search) -> keystead_stream::Result<Vec<Found>> {
+    async fn find(&self, map: &str, partitions: &[Slots], search: &Search) -> keystead_stream::Result<Vec<Found>> {
         self.on(map, |node, map| async move {
             let own = self.own_rows(&node, &map, search);
             let searches =
@@ -288,18 +280,15 @@ impl Transaction for Open {
         Arc::new(Open { shared: self.shared.clone(), frozen: Some(Arc::new(self.shared.buffer.lock().all_written())) })
     }
 
-    async fn scan(&self, map: &str, partition: u32) -> keystead_stream::Result<Option<Pages>> {
+    async fn scan(&self, map: &str, (first, last): Slots) -> keystead_stream::Result<Option<Pages>> {
         self.on(map, |node, map| async move {
-            let (slot, written) = (first_slot(&node, partition)?, self.written(map.id));
-            let stored = self.pages(&node, &map, slot).await?;
+            let (slots, written) = (SlotRange::new(first, last), self.written(map.id));
+            let stored = self.pages(&node, &map, slots).await?;
             if written.entries.is_empty() && written.appended.is_empty() && self.snapshot(&node).await?.is_none() {
                 return Ok(None);
             }
             let own = Vec::from_iter(
-                written
-                    .entries_in(&node, (&map, slot), &written.places())
-                    .chunks(PAGE_ENTRIES)
-                    .map(|it| Ok(it.to_vec())),
+                written.entries_in((&map, slots), &written.places()).chunks(PAGE_ENTRIES).map(|it| Ok(it.to_vec())),
             );
             let next = |(host, mut pages): (PeerHost, snapshots::Pages<_>)| async move {
                 let page = host.lowered(|_| async { pages.try_next().await.map_err(as_conflict) }).await?;
@@ -326,8 +315,8 @@ impl Transaction for Open {
             self.shared.buffer.lock().clear_appended(&map);
             let own = Vec::from_iter(self.written(map.id).entries.keys().cloned());
             delete(own)?;
-            for slot in node.snapshots.links().partitions() {
-                let mut pages = self.pages(&node, &map, slot).await?;
+            for slots in node.snapshots.links().partitions() {
+                let mut pages = self.pages(&node, &map, slots).await?;
                 while let Some(page) = pages.try_next().await? {
                     delete(page.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect())?;
                 }

@@ -198,12 +198,13 @@ impl TableProvider for GridTable {
             Path::Keys(keys) => vec![Share::Keys(keys)],
             Path::Pages => vec![Share::Pages],
             Path::Partitions(index) => {
-                let (count, search) = (self.host.partitions()?, index.map(|index| index.search));
+                let (all, search) = (self.host.partitions()?, index.map(|index| index.search));
                 // Many programs page through a table without `ORDER BY`. One reader gives the same order each time.
                 let readers = if limit.is_some() { 1 } else { PARALLEL_PARTITIONS };
-                let share =
-                    |first| Share::Partitions((first..count).step_by(readers as usize).collect(), search.clone());
-                (0..readers.min(count)).map(share).collect()
+                let own = |first| all.iter().copied().skip(first).step_by(readers as usize).collect();
+                (0..all.len().min(readers as usize))
+                    .map(|first| Share::Partitions(own(first), search.clone()))
+                    .collect()
             }
         };
         let schema = arrow::schema(&columns);
@@ -228,7 +229,7 @@ struct Scan {
 enum Share {
     Keys(Vec<Bytes>),
     /// These partitions of a map: through an index if that serves, or else in steps on their leaders.
-    Partitions(Vec<u32>, Option<Search>),
+    Partitions(Vec<store::Slots>, Option<Search>),
     /// All of a state. Only the coordinating peer decodes state, so the steps run there.
     Pages,
 }
@@ -257,7 +258,11 @@ impl Scan {
     }
 
     /// The outputs of one partition.
-    async fn indexed(self: Arc<Self>, partition: u32, search: Search) -> Result<BoxStream<'static, Result<Bytes>>> {
+    async fn indexed(
+        self: Arc<Self>,
+        partition: store::Slots,
+        search: Search,
+    ) -> Result<BoxStream<'static, Result<Bytes>>> {
         let GridTable { host, target, functions, .. } = &self.table;
         let filters = self.fragment.filters.iter().map(|filter| RowEvaluator::new(filter, &target.types, functions));
         let filters = filters.collect::<Result<Vec<_>, _>>()?;
@@ -273,7 +278,7 @@ impl Scan {
     }
 
     /// The outputs of all entries of one partition. A transaction may have to supply those.
-    async fn partition(self: Arc<Self>, partition: u32) -> Result<BoxStream<'static, Result<Bytes>>> {
+    async fn partition(self: Arc<Self>, partition: store::Slots) -> Result<BoxStream<'static, Result<Bytes>>> {
         let Some(pages) = self.table.host.scan_in_transaction(self.table.target.map(), partition).await? else {
             return Ok(self.steps(Some(partition)));
         };
@@ -282,7 +287,7 @@ impl Scan {
     }
 
     /// The outputs of all steps of one partition, or of a state.
-    fn steps(self: Arc<Self>, partition: Option<u32>) -> BoxStream<'static, Result<Bytes>> {
+    fn steps(self: Arc<Self>, partition: Option<store::Slots>) -> BoxStream<'static, Result<Bytes>> {
         let steps = stream::try_unfold((self, Some(None)), move |(scan, cursor)| async move {
             let Some(cursor) = cursor else { return Ok(None) };
             let GridTable { host, source, .. } = &scan.table;

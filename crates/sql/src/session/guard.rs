@@ -10,6 +10,7 @@ use crate::syntax::Statement;
 use crate::syntax::on_large_stack;
 use crate::tables::{MapFormat, Table, managed};
 use bytes::Bytes;
+use keystead_sql_direct::store::Slots;
 use keystead_sql_direct::{self as direct, Gate, Pages, Transaction};
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Metadata;
@@ -148,7 +149,7 @@ impl Guard {
         on_large_stack(|| job::plan_of(&arguments)).ok()
     }
 
-    pub(crate) fn partitions(&self) -> Result<u32> {
+    pub(crate) fn partitions(&self) -> Result<Vec<Slots>> {
         self.host.partitions()
     }
 
@@ -374,7 +375,7 @@ impl Guard {
     }
 
     /// See [`Transaction::scan`].
-    pub(crate) async fn scan_in_transaction(&self, map: &str, partition: u32) -> Result<Option<Pages>> {
+    pub(crate) async fn scan_in_transaction(&self, map: &str, partition: Slots) -> Result<Option<Pages>> {
         let Some(transaction) = &self.transaction else { return Ok(None) };
         self.check(Role::Read, &Resource::Map(map.to_owned()))?;
         Ok(transaction.scan(map, partition).await?)
@@ -389,7 +390,7 @@ impl Guard {
     pub(crate) async fn step(
         &self,
         table: &Table,
-        partition: u32,
+        partition: Slots,
         fragment: Bytes,
         cursor: Option<Bytes>,
     ) -> Result<(Bytes, Option<Bytes>)> {

@@ -3,6 +3,7 @@
 use super::Result;
 use crate::data::{Column, Row};
 use bytes::Bytes;
+use keystead_sql_direct::store::Slots;
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::MapCodec;
 use keystead_stream::engine::savepoint::Metadata;
@@ -159,12 +160,12 @@ pub trait Host: Send + Sync + 'static {
     /// At most `limit` entries from a cursor on.
     async fn scan(&self, source: &Source, cursor: Option<Bytes>, limit: usize) -> Result<Entries>;
 
-    /// The number of partitions.
-    fn partitions(&self) -> Result<u32>;
+    /// The partitions.
+    fn partitions(&self) -> Result<Vec<Slots>>;
 
     /// Runs a [`Step`](crate::batch::Step) on a partition's leader from a cursor on. Returns its output and the cursor
     /// of the next step.
-    async fn step(&self, partition: u32, fragment: Bytes, cursor: Option<Bytes>) -> Result<(Bytes, Option<Bytes>)>;
+    async fn step(&self, partition: Slots, fragment: Bytes, cursor: Option<Bytes>) -> Result<(Bytes, Option<Bytes>)>;
 
     /// The columns and rows of one of the [`SYSTEM_TABLES`].
     async fn system_table(&self, name: &str) -> Result<(Vec<Column>, Vec<Row>)>;

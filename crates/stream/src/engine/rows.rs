@@ -118,6 +118,21 @@ impl Writes {
         }
     }
 
+    /// Moves the rows of one slot number to another.
+    #[doc(hidden)]
+    pub fn change_slot(&mut self, from: u16, to: u16) {
+        let length =
+            |bytes: &[u8], at: usize| 4 + bytes[at..].first_chunk().map_or(0, |it| u32::from_le_bytes(*it) as usize);
+        let mut at = 0;
+        while at < self.bytes.len() {
+            let change = at + length(&self.bytes, at);
+            if self.bytes[at + 4..change].starts_with(&from.to_be_bytes()) {
+                self.bytes[at + 4..at + 6].copy_from_slice(&to.to_be_bytes());
+            }
+            at = change + 1 + if self.bytes[change] == 1 { length(&self.bytes, change + 1) } else { 0 };
+        }
+    }
+
     /// The number of writes.
     pub fn count(&self) -> u32 {
         self.count

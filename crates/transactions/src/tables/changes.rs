@@ -11,15 +11,18 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::types::table::Change;
-use keystead_base::types::{Condition, MapDescriptor, Slot, StoredValue, Value};
+use keystead_base::types::{Condition, MapDescriptor, Slot, SlotRange, StoredValue, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A part must fit into a log entry with its rows of indexes and journals. A commit up to this size is not staged.
 const PART_BYTES: usize = 384 << 10;
 /// What a row counts besides its key and value.
 const ROW_BYTES: usize = 64;
 const PARALLEL_PARTS: usize = 8;
+/// How often a commit is divided again after a split or merge, and how long the local metadata gets to show that.
+const REDIVISIONS: (u32, Duration) = (50, Duration::from_millis(10));
 
 #[derive(Default)]
 struct Building {
@@ -42,8 +45,8 @@ pub struct Reservation {
 /// The reads and writes of one commit. A key may occur once.
 pub struct Changes {
     links: Arc<dyn Links>,
-    /// By the first slots of their partitions.
-    shares: BTreeMap<Slot, Building>,
+    /// By the slots of their partitions.
+    shares: BTreeMap<SlotRange, Building>,
     written: Vec<MapDescriptor>,
     /// A slot that is written.
     home: Option<Slot>,
@@ -87,8 +90,8 @@ impl Changes {
         self.rows(map, &key, 0).checked.push((key, condition));
     }
 
-    /// Requires that a scan or search of the partition with this first slot would find the same.
-    pub fn require(&mut self, partition: Slot, seen: Seen) {
+    /// Requires that a scan or search of the partition with these slots would find the same.
+    pub fn require(&mut self, partition: SlotRange, seen: Seen) {
         self.shares.entry(partition).or_default().seen.push(seen);
     }
 
@@ -140,14 +143,44 @@ impl Changes {
         Ok(false)
     }
 
-    async fn send(self, id: u128, reserves: bool) -> Result<Outcome> {
+    /// A staged commit that meets a split or merge counts as a conflict, because its rows are no longer here.
+    async fn send(mut self, id: u128, reserves: bool) -> Result<Outcome> {
+        for _ in 0..REDIVISIONS.0 {
+            let (links, home) = (self.links.clone(), self.home);
+            let (outcome, shares) = self.send_once(id, reserves).await?;
+            if outcome != Outcome::Repartitioned {
+                return Ok(outcome);
+            }
+            clock::sleep(REDIVISIONS.1).await;
+            self = Changes { home, ..Changes::new(links) };
+            for (_, Share { slots, parts, seen }) in shares {
+                let Parts::Inline(part) = parts else { return Ok(Outcome::Conflict) };
+                // A scan is valid only in the partition that it has read.
+                if !seen.is_empty() && self.links.partition_of(slots.first) != slots {
+                    return Ok(Outcome::Conflict);
+                }
+                seen.into_iter().for_each(|seen| self.require(slots, seen));
+                part.into_iter().for_each(|rows| self.add(rows));
+            }
+        }
+        Ok(Outcome::Conflict)
+    }
+
+    fn add(&mut self, Rows { map: Named(map), checked, changes, appended }: Rows) {
+        checked.into_iter().for_each(|(key, condition)| self.check(&map, key, condition));
+        changes.into_iter().for_each(|change| self.change(&map, change));
+        appended.into_iter().for_each(|(shard, value)| self.append(&map, shard, value));
+    }
+
+    /// Also returns the shares.
+    async fn send_once(self, id: u128, reserves: bool) -> Result<(Outcome, Vec<(Slot, Share)>)> {
         let Changes { links, shares: built, written, home: Some(home), bytes } = self else {
-            return Ok(Outcome::Committed);
+            return Ok((Outcome::Committed, Vec::new()));
         };
         let mut commit = Box::new(Commit { id, maps: Named(written), slots: Vec::new(), shares: Vec::new(), reserves });
         let (mut staged, mut stores) = (Vec::new(), Vec::new());
         for (partition, Building { mut parts, slots, seen, .. }) in built {
-            let slot = slots.first().copied().unwrap_or(partition);
+            let slot = slots.first().copied().unwrap_or(partition.first);
             let parts = if bytes <= PART_BYTES || parts.is_empty() {
                 Parts::Inline(parts.pop().unwrap_or_default())
             } else {
@@ -157,7 +190,7 @@ impl Changes {
                 Parts::Staged(id, count)
             };
             commit.slots.extend(slots);
-            commit.shares.push((slot, Share { parts, seen }));
+            commit.shares.push((slot, Share { slots: partition, parts, seen }));
         }
         // The partitions take turns.
         staged.sort_by_key(|(number, ..)| *number);
@@ -171,6 +204,7 @@ impl Changes {
         await_version(&*links).await?;
         let stored =
             stream::iter(staged).map(stage).buffer_unordered(PARALLEL_PARTS).try_for_each(|_| futures::future::ok(()));
+        let shares = commit.shares.clone();
         let committed = match stored.boxed().await {
             Ok(()) => match links.call(Message::Commit(commit).to(home), RETRY_FOR).await {
                 // Its parts expire, since it may still need them.
@@ -184,6 +218,6 @@ impl Changes {
         if committed != Ok(Outcome::Committed) {
             join_all(stores.into_iter().map(|slot| links.call(Message::Discard(id).to(slot), LOCK_WAIT))).await;
         }
-        committed
+        Ok((committed?, shares))
     }
 }

@@ -16,7 +16,9 @@ use futures::future::try_join_all;
 use keystead_base::clock;
 use keystead_base::error::Result;
 use keystead_base::types::table::Change;
-use keystead_base::types::{Condition, MapDescriptor, MapId, Slot, StoredValue, Value, affinity_of, slot_of};
+use keystead_base::types::{
+    Condition, MapDescriptor, MapId, Slot, SlotRange, StoredValue, Value, affinity_of, slot_of,
+};
 use keystead_index::Search;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -77,6 +79,8 @@ pub struct Seen {
 /// A partition's share of a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
+    /// The slots that the partition must have.
+    pub slots: SlotRange,
     /// Its rows.
     pub parts: Parts,
     /// Its scans and searches.
@@ -107,6 +111,8 @@ pub enum Outcome {
     Conflict,
     /// Nothing is written, and the keys have these entries. They stay locked for the next commit with the same id.
     Reserved(Vec<(Bytes, Option<StoredValue>)>),
+    /// Nothing is written, because the shares are those of other partitions than the grid has now.
+    Repartitioned,
 }
 
 /// Asks a partition whether its share can be written.
@@ -129,14 +135,16 @@ pub enum Verdict {
     Changed,
     /// These claims may write a table that was scanned or searched.
     Busy(Vec<ClaimId>),
+    /// The partition has other slots.
+    Repartitioned,
 }
 
 impl Commit {
-    /// Returns its writes, or `None` after a conflict.
+    /// Returns its writes, or else why it has none.
     ///
     /// # Errors
     /// Why a partition is unavailable, or does not take the rows.
-    pub async fn run(&self, attempt: &mut Attempt) -> Result<Option<Writes>> {
+    pub async fn run(&self, attempt: &mut Attempt) -> Result<std::result::Result<Writes, Outcome>> {
         for round in 0..MAX_ROUNDS {
             // No row is as short as a slot, so these lock without reading.
             attempt.fetch(self.slots.iter().map(|slot| Bytes::copy_from_slice(&slot.0.to_be_bytes()))).await?;
@@ -148,15 +156,17 @@ impl Commit {
             let chance = |shift: u32| 1 + (self.id.rotate_right(5 * round + shift) % u128::from(8 + 4 * round)) as u32;
             let checks = self.shares.iter().map(|(slot, share)| check(attempt, *slot, share, chance(0)));
             let verdicts = try_join_all(checks).await?;
-            if verdicts.contains(&Verdict::Changed) {
+            if verdicts.contains(&Verdict::Repartitioned) {
+                return Ok(Err(Outcome::Repartitioned));
+            } else if verdicts.contains(&Verdict::Changed) {
                 break;
             } else if verdicts.iter().all(|verdict| *verdict == Verdict::Holds) {
-                return Ok(Some(self.writes()));
+                return Ok(Ok(self.writes()));
             }
             attempt.start_over();
             clock::sleep(Duration::from_millis(4) * chance(64)).await;
         }
-        Ok(None)
+        Ok(Err(Outcome::Conflict))
     }
 
     fn writes(&self) -> Writes {

@@ -2,5 +2,6 @@
 
 pub(crate) mod doctor;
 pub(crate) mod movement;
+pub(crate) mod partitioning;
 pub(crate) mod preview;
 pub(crate) mod recovery;

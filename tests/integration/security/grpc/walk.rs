@@ -127,6 +127,8 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         "Cluster/RemoveMember" => one(ADMIN, message!(RemoveMemberRequest { member: "absent" })),
         "Cluster/DrainMember" => one(ADMIN, message!(DrainMemberRequest { member: "absent" })),
         "Cluster/PauseRebalance" => one(ADMIN, message!(PauseRebalanceRequest { resume: true })),
+        "Partitioning/Show" => one(Serves::UsersWithAGrant, Vec::new()),
+        "Partitioning/Set" => one(ADMIN, message!(SetPartitioningRequest { count: 0_u32 })),
         "Cluster/Recover" => one(ADMIN, Vec::new()),
 
         "Pipelines/Launch" => one(ADMIN, message!(LaunchPipelineRequest { name: "p", kind: "absent" })),

@@ -177,6 +177,7 @@ fn add_clients(simulation: &mut Simulation, run: &Rc<Run>) {
     add_client(simulation, run, "reader", clients::query);
     add_client(simulation, run, "pauser", clients::interrupt);
     add_client(simulation, run, "saver", savepoints::save_and_restore);
+    super::repartition::start(simulation, (run.workload.seed, QUIET_FROM), &run.shape, &run.endpoints, &run.records);
     let given = || (run.endpoints.clone(), run.shape.clone(), run.records.clone());
     if !run.shape.removals.is_empty() {
         let (endpoints, shape, records) = given();

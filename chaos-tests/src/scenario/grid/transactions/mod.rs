@@ -74,6 +74,7 @@ struct Run {
 pub(super) fn run(seed: u64) -> Vec<Violation> {
     let mut shape = Kind::Pipelines.shape(seed);
     shape.partitions = *Dice::new(seed, "transactions").pick(&[2, 3, 3, 4, 5]);
+    super::repartition::draw(&mut shape, seed, 400);
     crate::event!("transactions", "{shape:?}");
     #[cfg(feature = "faults")]
     keystead_base::planted::repeat_steps(seed.is_multiple_of(2));
@@ -96,6 +97,7 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
             future::select(Box::pin(peer), Box::pin(scans)).map(drop)
         });
     }
+    super::repartition::start(&mut simulation, (seed, QUIET_FROM), &shape, &endpoints, &records);
     if !shape.removals.is_empty() {
         let (shape, endpoints, records) = given();
         simulation.client("operator", move |life| movement::remove(life, endpoints, 0, shape, records));
@@ -246,6 +248,9 @@ async fn append_in_closure(client: &Client, lists: &[usize], appends: &[usize], 
 
 /// Transactions from opposite homes must all finish without faults. A move may still delay some, but not every time.
 async fn deadlock(client: &Client) -> Option<Error> {
+    // Late copies of steps are faults too: each can lock its slots until the home has been asked.
+    #[cfg(feature = "faults")]
+    keystead_base::planted::repeat_steps(false);
     let slots = || (0..LISTS).step_by(2);
     let pairs = Vec::from_iter(
         slots().flat_map(|one| slots().filter(move |other| *other != one).map(move |other| [one, other])),

@@ -13,7 +13,8 @@ use futures::future::try_join_all;
 use keystead::clock::sleep;
 use keystead::error::{Code, Error, Result};
 use keystead::node::Node;
-use keystead::types::{Condition, MapDescriptor, Op, ReplyBody, Slot, StoredValue};
+use keystead::types::{Condition, MapDescriptor, Op, ReplyBody, StoredValue};
+use keystead_base::types::SlotRange;
 use keystead_base::types::table::Change;
 use keystead_transactions::Named;
 use keystead_transactions::limits::RESERVED_FOR;
@@ -49,7 +50,7 @@ async fn prepare(
     let (links, map) = (node.snapshots.links(), &map_of(node, scanned)?);
     let snapshot = if dice.below(4) == 0 { Some(node.snapshots.take().await?) } else { None };
     let (id, mut changes, mut entries) = (snapshot.as_ref().map(|it| it.id), Changes::new(links.clone()), Vec::new());
-    let scan = async |slot: Slot| {
+    let scan = async |slot: SlotRange| {
         let (mark, _) = look(&**links, (id, slot), None).await?;
         let found = pages(links.clone(), (snapshot.clone(), slot), map.clone(), Bytes::new()).try_concat().await?;
         Ok::<_, Error>((slot, mark, found))
@@ -63,7 +64,9 @@ async fn prepare(
     for list in appends.iter().copied() {
         let (map, key) = (map_of(node, list)?, Bytes::from(place(list).1));
         let get = (map.clone(), Op::Get { map: map.name.clone(), key: key.clone() }.into());
-        let (_, Some(ReplyBody::Entry(entry))) = look(&**links, (id, slot_in(&map, &key)), Some(get)).await? else {
+        let (_, Some(ReplyBody::Entry(entry))) =
+            look(&**links, (id, SlotRange::only(slot_in(&map, &key))), Some(get)).await?
+        else {
             return Err(Error::internal("a get has a reply of another kind"));
         };
         reads.push((list, append(&mut changes, &map, key, entry, mark)));

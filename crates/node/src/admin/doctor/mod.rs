@@ -195,6 +195,7 @@ impl Doctor {
             failed_pipelines: failed_pipelines(&view),
             halted_followers: halted_followers(&view),
             coarse_maps: coarse_maps(&view),
+            partitioning: super::partitioning::without_progress(&view),
         };
         checkup(&observations)
     }
@@ -251,7 +252,7 @@ fn partitions(view: &MetaView) -> Vec<PartitionObservations> {
             moving: row.is_some_and(PlacementRow::is_moving),
         }
     };
-    (0..view.partitions()).map(|id| observations(PartitionId(id))).collect()
+    view.ranges().iter().map(|range| observations(range.id)).collect()
 }
 
 /// Evaluates the observations and summarizes them.

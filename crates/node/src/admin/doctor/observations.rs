@@ -157,6 +157,8 @@ pub struct GridObservations {
     pub halted_followers: Vec<(String, String)>,
     /// The maps whose limits are too small to be divided evenly, each with its real bounds.
     pub coarse_maps: Vec<(String, String)>,
+    /// The partition count and its changes, without their progress.
+    pub partitioning: keystead_wire::report::Partitioning,
 }
 
 impl GridObservations {

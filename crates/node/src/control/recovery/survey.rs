@@ -6,7 +6,7 @@ use crate::cluster::wire;
 use crate::cluster::wire::kind;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, NodeId, PartitionId, ReplicaId};
+use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_meta::{self as meta, Loss, SurvivingReplica};
 use keystead_raft::{LogStore, term_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,7 +89,7 @@ impl Recover {
         let view = self.directory.view();
         let remains: Vec<SurvivingReplica> =
             inventories.values().flat_map(|inventory| inventory.remains.clone()).collect();
-        let mut groups: BTreeSet<GroupId> = (0..view.partitions()).map(|id| PartitionId(id).group()).collect();
+        let mut groups: BTreeSet<GroupId> = view.ranges().iter().map(|range| range.id.group()).collect();
         groups.insert(GroupId::META);
         // A group that is already being force-recovered on a live peer no longer counts as lost.
         let begins = |group: &GroupId| {

@@ -143,7 +143,9 @@ impl Host for Connection {
             }
             "evicted_keys" => node.hosting.stats.evicted.load(Ordering::Relaxed),
             "quorum_followers" => {
-                node.directory.view().replicas(keystead_base::types::PartitionId(0).group()).len() as u64 / 2
+                let view = node.directory.view();
+                view.partition_of(keystead_base::types::Slot(0))
+                    .map_or(0, |first| view.replicas(first.group()).len() as u64 / 2)
             }
             _ => 0,
         }

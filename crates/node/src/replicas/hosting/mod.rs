@@ -14,7 +14,7 @@ use keystead_base::flow::FlowControl;
 use keystead_base::types::{GroupId, ReplicaId};
 use keystead_net::peer::PeerTransport;
 use keystead_partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer};
-use keystead_partition::{Cancelled, FeedPool, Memory, ReplicaMachine, ReplicaState, TaskRunner};
+use keystead_partition::{Cancelled, FeedPool, MapDirectory, Memory, ReplicaMachine, ReplicaState, TaskRunner};
 use keystead_raft::network::{GroupNetwork, IncomingSnapshots, RaftNetworkConfig, Transfers};
 use keystead_raft::{Confirmer, Group, GroupConfig, Leadership, LogStore, TICK_INTERVAL};
 use keystead_storage::backend::{ReplicaKey, StateBackend};
@@ -155,6 +155,11 @@ impl Hosting {
     /// The local replica of a group, if there is one.
     pub fn get(&self, group: GroupId) -> Option<Arc<Hosted>> {
         self.hosted.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+    }
+
+    /// Whether a replica has all rows of some moment. A follower of a child may still be applying its parents' rows.
+    pub(crate) fn may_serve(&self, hosted: &Hosted) -> bool {
+        (!self.parts.directory.is_child(hosted.group.id()) || hosted.state.is_filled()) && hosted.state.may_serve()
     }
 
     /// All replicas, by group.

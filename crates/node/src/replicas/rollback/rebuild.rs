@@ -12,7 +12,6 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId, ReplicaId, Slot};
 use keystead_meta as meta;
-use keystead_meta::ring;
 use keystead_partition::executor::quorum_probe;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -205,8 +204,8 @@ impl Node {
     /// Succeeds if the partition answers a linearizable read while the replica here is stopped.
     async fn with_quorum(&self, group: GroupId, replica: ReplicaId) -> Result<(GroupId, ReplicaId)> {
         let partition = group.partition().ok_or_else(|| Error::new(Code::NotReady, "the metadata is outdated"))?;
-        let slots = ring::slot_range(partition, self.directory.view().partitions());
-        let request = quorum_probe(Slot(*slots.start()), QUORUM_TIMEOUT);
+        let first = self.directory.view().range_of(partition).map_or(Slot(0), |range| range.slots().first);
+        let request = quorum_probe(first, QUORUM_TIMEOUT);
         self.router.execute_in(group, request, None, 0, Instant::now() + QUORUM_TIMEOUT).await?;
         Ok((group, replica))
     }

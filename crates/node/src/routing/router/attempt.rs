@@ -239,7 +239,7 @@ impl Router {
     ) -> Option<Result<Reply>> {
         let hosted = self.member_here(group)?;
         let map = map?;
-        if !hosted.state.may_serve() {
+        if !self.hosting.may_serve(&hosted) {
             return None;
         }
         let view = View::new(hosted.state.clone(), self.directory.clone());

@@ -20,6 +20,7 @@ use keystead_base::types::footprint::Keys;
 use keystead_base::types::{
     AckLevel, Command, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, Operation, ReadLevel, Reply, SlotSet,
 };
+use keystead_meta::MetaView;
 use keystead_net::peer::AddressBook;
 use keystead_partition::check_key;
 use keystead_wire::{Stamped, Stamper};
@@ -201,15 +202,7 @@ impl Router {
             }
             _ => {}
         }
-        let mut groups = self.groups_of(&request)?;
-        match (groups.len(), groups.pop_first()) {
-            (0, _) | (_, None) => Err(Error::new(Code::InvalidRequest, "the request names no key")),
-            (1, Some((group, _))) => self.execute_in(group, request, map, hops, expires).await,
-            (_, Some(first)) => {
-                groups.insert(first.0, first.1);
-                self.execute_split(request, map, hops, expires, groups).await
-            }
-        }
+        self.execute_by_slot(request, map, hops, expires).await
     }
 
     /// Waits for the cluster metadata. A peer that has just started accepts requests before it has loaded it.
@@ -263,7 +256,7 @@ impl Router {
         &self.directory
     }
 
-    /// Executes a request on the leader of its group.
+    /// Executes a request on the leader of a group. Once that is retired, the error allows a retry.
     ///
     /// # Errors
     /// See the table of codes in `error`.
@@ -275,33 +268,54 @@ impl Router {
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
-        if request.op.is_read()
-            && request.read == ReadLevel::Local
-            && let Some(reply) = self.read_here(group, &request, map.as_ref(), hops).await
-        {
-            return reply;
-        }
-        if request.stamp.is_some() || request.op.is_idempotent() || group == GroupId::META {
-            return self.execute_with_retries(group, request, map, hops, expires, false).await;
-        }
-        let stamped = self.stamp(request.reach())?;
-        request.stamp = Some(stamped.stamp());
-        let answer = self.execute_with_retries(group, request, map, hops, expires, true).await;
-        stamped.answered(&answer);
+        let stamped = if group == GroupId::META { None } else { self.ensure_stamp(&mut request)? };
+        let answer = self.execute_with_retries(group, &request, map.as_ref(), hops, expires, stamped.is_some()).await;
+        stamped.into_iter().for_each(|stamped| stamped.answered(&answer));
         answer
     }
 
-    /// Retries until there is a final response or the deadline expires. `own_stamp` means that this peer stamped the
-    /// request.
+    /// Stamps a write that could not be repeated otherwise.
+    fn ensure_stamp(&self, request: &mut Command) -> Result<Option<Stamped<'_>>> {
+        if request.stamp.is_some() || request.op.is_idempotent() {
+            return Ok(None);
+        }
+        let stamped = self.stamp(request.reach())?;
+        request.stamp = Some(stamped.stamp());
+        Ok(Some(stamped))
+    }
+
+    /// Runs work that names partitions, and runs it again if it fails while they are replaced.
+    pub(crate) async fn with_partitions<T, F: Future<Output = Result<T>>>(
+        &self,
+        work: impl Fn(Arc<MetaView>) -> F,
+    ) -> Result<T> {
+        loop {
+            let view = self.directory.view();
+            let generation = view.generation();
+            match work(view).await {
+                Err(error) if error.code.may_pass() && self.directory.view().generation() != generation => {}
+                done => return done,
+            }
+        }
+    }
+
+    /// Retries until there is a final response, the group is retired or the deadline expires. `own_stamp` means that
+    /// this peer stamped the request.
     async fn execute_with_retries(
         &self,
         group: GroupId,
-        request: Command,
-        map: Option<MapDescriptor>,
+        request: &Command,
+        map: Option<&MapDescriptor>,
         hops: u32,
         expires: Instant,
         own_stamp: bool,
     ) -> Result<Reply> {
+        if request.op.is_read()
+            && request.read == ReadLevel::Local
+            && let Some(reply) = self.read_here(group, request, map, hops).await
+        {
+            return reply;
+        }
         let repeatable = request.op.is_idempotent() || request.stamp.is_some();
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         let (mut tries, mut caught_up, mut unsure) = (Attempts::default(), false, false);
@@ -317,7 +331,11 @@ impl Router {
                     None => error,
                 });
             }
-            let error = match self.attempt(group, &request, map.as_ref(), hops, left, &tries).await {
+            if self.directory.view().is_retired(group) {
+                let error = Error::new(Code::NotLeader, "it has been split or merged").at(group_name(group));
+                return Err(if unsure && !request.op.is_read() { error.of_unsure_write() } else { error });
+            }
+            let error = match self.attempt(group, request, map, hops, left, &tries).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -364,7 +382,12 @@ impl Router {
                 self.note_leader(group, leader);
             }
             if known.is_none() || tries.asked > 1 {
-                self.pause(group, backoff.next_delay().min(left)).await;
+                let mut view = self.directory.watch_view();
+                tokio::select! {
+                    biased;
+                    true = async { view.wait_for(|view| view.is_retired(group)).await.is_ok() } => {}
+                    () = self.pause(group, backoff.next_delay().min(left)) => {}
+                }
             }
         }
     }

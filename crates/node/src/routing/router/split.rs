@@ -1,18 +1,21 @@
-//! Splits a multi-key request into one request per partition, and merges the responses.
+//! Finds the partitions of a request, splits it into one request for each, and merges the responses.
 
 use super::{Router, not_ready};
 use bytes::Bytes;
+use futures::future::join_all;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody};
+use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody, SessionStamp};
 use std::collections::BTreeMap;
 
 /// Maximum number of partitions that one request is split into.
 const MAX_SPLIT: usize = 4096;
 
+/// The groups of a request's keys, each with the positions of its keys in the request.
+type Groups = BTreeMap<GroupId, Vec<usize>>;
+
 impl Router {
-    /// The groups of a request's keys, each with the positions of its keys in the request.
-    pub(super) fn groups_of(&self, request: &Command) -> Result<BTreeMap<GroupId, Vec<usize>>> {
+    fn groups_of(&self, request: &Command) -> Result<Groups> {
         let view = self.directory.view();
         let group_of = |key: &Bytes| {
             let partition = view.partition_of(request.slot_of(key));
@@ -23,45 +26,149 @@ impl Router {
             let partition = view.partition_of(slot).ok_or_else(not_ready)?;
             return Ok(BTreeMap::from([(partition.group(), vec![0])]));
         }
-        let mut groups: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
+        let mut groups = Groups::new();
         for (position, key) in keys.iter().enumerate() {
             groups.entry(group_of(key)?).or_default().push(position);
         }
         Ok(groups)
     }
 
-    /// Sends one request per partition concurrently and merges the responses. Atomic only within each partition.
-    pub(super) async fn execute_split(
+    /// Executes a request on the partitions that have its slots, also if they are split or merged meanwhile. A request
+    /// for several partitions is atomic only within each.
+    pub(crate) async fn execute_by_slot(
+        &self,
+        mut request: Command,
+        map: Option<MapDescriptor>,
+        hops: u32,
+        expires: Instant,
+    ) -> Result<Reply> {
+        let groups = self.groups_of(&request)?;
+        if groups.len() <= 1 {
+            let stamped = self.ensure_stamp(&mut request)?;
+            let answer = self.follow(request, groups, map.as_ref(), (hops, expires), stamped.is_some()).await;
+            stamped.into_iter().for_each(|stamped| stamped.answered(&answer));
+            return answer;
+        }
+        Box::pin(self.execute_split(request, map, hops, expires, groups)).await
+    }
+
+    async fn execute_split(
         &self,
         request: Command,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
-        groups: BTreeMap<GroupId, Vec<usize>>,
+        groups: Groups,
     ) -> Result<Reply> {
-        if request.stamp.is_some() || hops > 0 || groups.len() > MAX_SPLIT {
-            let what = "the keys belong to several partitions, but a stamped request can reach only one";
-            return Err(Error::new(Code::CrossSlot, what));
+        let refusal = || {
+            Error::new(
+                Code::CrossSlot,
+                "the keys belong to several partitions, but a stamped request can reach only one",
+            )
+        };
+        if hops > 0 || groups.len() > MAX_SPLIT {
+            return Err(refusal());
+        } else if request.stamp.is_some() {
+            // The client may have divided its keys for other partitions than this peer knows.
+            if self.directory.view().partition_table().is_none() {
+                drop(self.catch_up().await);
+                self.directory.view().partition_table().ok_or_else(refusal)?;
+            }
+            let groups = self.groups_of(&request)?;
+            return self.follow(request, groups, map.as_ref(), (hops, expires), false).await;
         }
         let mut parts = Vec::new();
         for (group, positions) in groups {
-            let op = match &request.op {
-                Operation::Basic(Op::GetMany { map, keys }) => {
-                    let keys = positions.iter().filter_map(|position| keys.get(*position).cloned()).collect();
-                    Op::GetMany { map: map.clone(), keys }
-                }
-                Operation::Basic(Op::PutMany { map, entries }) => {
-                    let entries = positions.iter().filter_map(|position| entries.get(*position).cloned()).collect();
-                    Op::PutMany { map: map.clone(), entries }
-                }
-                _ => return Err(Error::new(Code::CrossSlot, "the keys of the request belong to several slots")),
-            };
-            let part = Command { op: op.into(), ..request.clone() };
-            let answer = self.execute_in(group, part, map.clone(), hops, expires);
-            parts.push(async move { answer.await.map(|reply| (positions, reply)) });
+            let (mut part, map) = (part_of(&request, &positions)?, map.as_ref());
+            parts.push(async move {
+                let stamped = self.ensure_stamp(&mut part)?;
+                let all = Groups::from([(group, Vec::new())]);
+                let answer = self.follow(part, all, map, (hops, expires), stamped.is_some()).await;
+                stamped.into_iter().for_each(|stamped| stamped.answered(&answer));
+                answer.map(|reply| (positions, reply))
+            });
         }
-        combine_results(futures::future::join_all(parts).await, request.op.is_read())
+        combine_results(join_all(parts).await, request.op.is_read())
     }
+
+    /// Sends a request to its groups under one stamp. If one is retired, the whole request is divided again: a partition
+    /// that has a stamp's reply then has run all of the request's keys in its slots.
+    async fn follow(
+        &self,
+        mut request: Command,
+        mut groups: Groups,
+        map: Option<&MapDescriptor>,
+        (hops, expires): (u32, Instant),
+        own_stamp: bool,
+    ) -> Result<Reply> {
+        let mut unsure = false;
+        loop {
+            let answer = match groups.first_key_value() {
+                None => return Err(Error::new(Code::InvalidRequest, "the request names no key")),
+                Some((group, _)) if groups.len() == 1 => {
+                    self.clip(&mut request, *group);
+                    self.execute_with_retries(*group, &request, map, hops, expires, own_stamp).await
+                }
+                Some(_) => Box::pin(self.execute_parts(&request, &groups, map, (hops, expires), own_stamp)).await,
+            };
+            let Err(error) = answer else { return answer };
+            let view = self.directory.view();
+            if !error.code.may_pass() || !groups.keys().any(|group| view.is_retired(*group)) {
+                return Err(if unsure { error.of_unsure_write() } else { error });
+            }
+            unsure |= error.code == Code::OutcomeUnknown && !request.op.is_read();
+            groups = self.groups_of(&request)?;
+        }
+    }
+
+    async fn execute_parts(
+        &self,
+        request: &Command,
+        groups: &Groups,
+        map: Option<&MapDescriptor>,
+        (hops, expires): (u32, Instant),
+        own_stamp: bool,
+    ) -> Result<Reply> {
+        let mut parts = Vec::new();
+        for (group, positions) in groups {
+            let part = part_of(request, positions)?;
+            parts.push(async move {
+                let reply = self.execute_with_retries(*group, &part, map, hops, expires, own_stamp).await?;
+                Ok((positions.clone(), reply))
+            });
+        }
+        combine_results(join_all(parts).await, request.op.is_read())
+    }
+
+    /// Ends a walk at its partition's last slot, so that its cursor skips no other partition.
+    fn clip(&self, request: &mut Command, group: GroupId) {
+        if let Operation::Basic(Op::Scan { until, .. } | Op::Clear { until, .. }) = &mut request.op
+            && let Some(range) = group.partition().and_then(|id| self.directory.view().range_of(id))
+        {
+            *until = range.slots().last.min(*until);
+        }
+    }
+}
+
+/// A request with only the keys at these positions.
+fn part_of(request: &Command, positions: &[usize]) -> Result<Command> {
+    let op = match &request.op {
+        Operation::Basic(Op::GetMany { map, keys }) => {
+            let keys = positions.iter().filter_map(|position| keys.get(*position).cloned()).collect();
+            Op::GetMany { map: map.clone(), keys }
+        }
+        Operation::Basic(Op::PutMany { map, entries }) => {
+            let entries = positions.iter().filter_map(|position| entries.get(*position).cloned()).collect();
+            Op::PutMany { map: map.clone(), entries }
+        }
+        _ => return Err(Error::new(Code::CrossSlot, "the keys of the request belong to several slots")),
+    };
+    // The predecessor is a write to the first key's slot.
+    let stamp = request.stamp.clone().map(|stamp| {
+        let previous = stamp.previous.filter(|_| positions.contains(&0));
+        SessionStamp { previous, ..stamp }
+    });
+    Ok(Command { op: op.into(), stamp, affinity: request.affinity.clone(), ..*request })
 }
 
 /// Derives the outcome of the whole request from the responses of its parts, each with the positions of its keys.

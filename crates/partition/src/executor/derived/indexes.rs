@@ -121,6 +121,14 @@ impl Run {
         }
     }
 
+    /// Gives a partition without entries its indexes, which are complete at once.
+    pub(in crate::executor) fn create_indexes(&mut self, turn: &mut Turn) {
+        self.follow_metadata(turn);
+        for index in Vec::from_iter(self.indexes.all.values().cloned()) {
+            self.store_index(turn, Index { phase: Phase::Ready, ..index });
+        }
+    }
+
     fn follow_metadata(&mut self, turn: &mut Turn) {
         let (version, wanted) = self.maps.indexes();
         self.indexes.agreed = Some(version);

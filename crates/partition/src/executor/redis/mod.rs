@@ -16,7 +16,7 @@ mod unit;
 
 pub(super) use ahead::{HotPages, rows_ahead};
 pub(super) use guesses::Recent;
-pub(super) use pages::{Collections, ORPHANS, PAGE_TABLE, weight_of};
+pub(super) use pages::{Collections, ORPHANS, OWNERS, PAGE_TABLE, weight_of};
 pub(super) use spanning::Spanning;
 pub use unit::error_text;
 pub(crate) use unit::stored_rows;

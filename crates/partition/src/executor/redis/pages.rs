@@ -22,7 +22,7 @@ use keystead_resp::stored::COLLECTION_SCHEMA;
 use std::collections::{BTreeMap, VecDeque};
 
 pub(in crate::executor) const PAGE_TABLE: u8 = 11;
-const OWNERS: &[u8] = &[0xff, 0xff, 12, 0, 0, 0, 0];
+pub(in crate::executor) const OWNERS: &[u8] = &[0xff, 0xff, 12, 0, 0, 0, 0];
 pub(in crate::executor) const ORPHANS: &[u8] = &[0xff, 0xff, 13, 0, 0, 0, 0];
 /// The most pages that one batch deletes.
 const SWEEP_ROWS: usize = 512;

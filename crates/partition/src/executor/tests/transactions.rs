@@ -1,6 +1,7 @@
 //! Tests of the commit protocol's steps, in orders that whole peers rarely produce.
 
 use super::*;
+use keystead_base::types::SlotRange;
 use keystead_base::types::{Command, Operation, RunId, Slot, StoredValue};
 use keystead_transactions::snapshots::Order;
 use keystead_transactions::tables::{Check, Parts, Seen, Share, Verdict as Checked};
@@ -43,7 +44,8 @@ async fn a_write_that_only_an_older_snapshot_has_conflicts_with_the_newer_one() 
     let (claim, row, time) = (CLAIM, crate::rows::map_row(Slot(0), map().id, b"k"), HybridTime::default());
     let lock = Lock { claim, rows: vec![row.clone()], maps: Named(vec![map()]), waits: false, fetches: None, time };
     let token = call::<Granted>(&three, Message::Lock(lock)).await.expect("locked").token;
-    let holds = [1, 2].map(|id| call::<(Mark, Vec<ClaimId>)>(&three, Message::Snapshot(id, Order::Hold(TIMEOUT))));
+    let holds = [1, 2]
+        .map(|id| call::<(Mark, Vec<ClaimId>)>(&three, Message::Snapshot(id, Order::Hold(TIMEOUT, SlotRange::ALL))));
     let marks = futures::future::try_join_all(holds).await.expect("held");
     for (id, mark, decided) in [(2, marks[1].0, vec![]), (1, marks[0].0, vec![claim])] {
         assert_eq!(call(&three, Message::Snapshot(id, Order::Release(mark, decided))).await, Ok(true));
@@ -53,7 +55,11 @@ async fn a_write_that_only_an_older_snapshot_has_conflicts_with_the_newer_one() 
     assert_eq!(call(&three, Message::Finish(Finish { claim, slot: Slot(0), token, time, writes })).await, Ok(false));
 
     let seen = vec![Seen { map: map().id, mark: marks[1].0, search: Named(None) }];
-    let check = Check { claim: None, share: Share { parts: Parts::Inline(Vec::new()), seen }, awaited: None };
+    let check = Check {
+        claim: None,
+        share: Share { slots: SlotRange::ALL, parts: Parts::Inline(Vec::new()), seen },
+        awaited: None,
+    };
     assert_eq!(call(&three, Message::Check(Box::new(check))).await, Ok(Checked::Changed));
 }
 

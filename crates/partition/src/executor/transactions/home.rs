@@ -82,7 +82,7 @@ impl Run {
             Ok(links) => links,
             Err(error) => return answers::refuse(job, error),
         };
-        let state = &mut self.transactions;
+        let (is_draining, state) = (self.is_draining(), &mut self.transactions);
         let running = session_number(&job).and_then(|number| state.stamps.get(&number));
         if let Some((earlier, _)) = running.and_then(|number| state.attempts.get_mut(number)) {
             // A retry takes over the attempt, so that a slow one is not begun again and again.
@@ -92,6 +92,8 @@ impl Run {
             return earlier.reply.deliver(Err(error), earlier.request);
         } else if state.attempts.len() >= MAX_ATTEMPTS {
             return answers::refuse(job, Error::new(Code::Overloaded, "the partition runs too many transactions"));
+        } else if is_draining {
+            return answers::refuse(job, Error::new(Code::NotReady, "the partition is being split or merged"));
         }
         state.begun += 1;
         state.stamps.extend(session_number(&job).map(|number| (number, state.begun)));
@@ -191,7 +193,8 @@ impl Run {
 
     /// Starts to deliver the decisions whose batches have taken effect.
     pub(in crate::executor) fn deliver_decisions(&mut self) {
-        while self.transactions.proposed.front().is_some_and(|(batch, ..)| *batch <= self.effective)
+        while self.repartition.is_open()
+            && self.transactions.proposed.front().is_some_and(|(batch, ..)| *batch <= self.effective)
             && let Ok(links) = self.links()
             && let Some((_, claim, step)) = self.transactions.proposed.pop_front()
         {

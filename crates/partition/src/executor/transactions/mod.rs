@@ -126,6 +126,16 @@ impl Transactions {
         self.locks.is_empty() && self.attempts.is_empty() && self.decisions.is_empty() && self.staged.is_empty()
     }
 
+    /// Whether a seal would interrupt no transaction. Decisions move to the children.
+    pub(super) fn is_drained(&self) -> bool {
+        self.locks.is_empty() && self.attempts.is_empty()
+    }
+
+    /// Whether a large commit has stored parts here.
+    pub(super) fn has_staged(&self) -> bool {
+        !self.staged.is_empty()
+    }
+
     /// How long until the next tick, if there is anything to look after.
     pub(super) fn next_wake(&self) -> Option<Duration> {
         let next = self.snapshots.next_end().into_iter().chain((!self.is_idle()).then_some(self.next_tick)).min();
@@ -152,7 +162,7 @@ fn needs_of(job: &QueuedJob) -> Option<Needs> {
         |keys: &mut dyn Iterator<Item = &Bytes>| Needs::Slots(keys.map(|key| job.request.slot_of(key)).collect());
     match &job.request.op {
         op if op.is_read() && planted(Bug::ReadThroughLock) => None,
-        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) => None,
+        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) | Operation::Repartition(_) => None,
         Operation::Basic(Op::Barrier { .. }) if job.request.affinity.is_some() => None,
         // These touch no entry, or only those of a map that has been dropped.
         Operation::Basic(Op::Job { .. } | Op::Forget { .. }) => None,
@@ -260,7 +270,7 @@ impl Run {
     }
 
     /// Returns the waiting commits, newest first.
-    fn requeue(&mut self, jobs: &mut VecDeque<BoxedJob>) -> Vec<(Commit, Waiter)> {
+    pub(super) fn requeue(&mut self, jobs: &mut VecDeque<BoxedJob>) -> Vec<(Commit, Waiter)> {
         let mut commits = Vec::new();
         self.transactions.has_parked_commit = false;
         self.transactions.waiting_stamps.clear();

@@ -15,12 +15,19 @@ use keystead_transactions::limits::REPLY_BYTES;
 use keystead_transactions::{ClaimId, Finish, Granted, Held, Lock, Needs, Room, Writes, stored};
 use std::sync::Arc;
 
+/// The code is final for the step, so that the attempt releases its other locks at once. The transaction is sent again.
+fn repartitioned() -> Error {
+    Error::new(Code::CrossSlot, "its partition is being split or merged")
+}
+
 impl Run {
     pub(super) fn lock(&mut self, turn: &mut Turn, job: BoxedJob, lock: Lock) {
         let slots = stored::slots_of(&lock.rows);
         let token = self.transactions.locks.held(lock.claim).map(|held| held.token);
         if let Err(error) = self.check_lock(&lock, &slots) {
             return self.answer(Waiting { job, body: Err(error) });
+        } else if token.is_none() && self.is_draining() {
+            return self.answer(Waiting { job, body: Err(repartitioned()) });
         } else if token.is_none() && !self.transactions.locks.may_lock(&slots) {
             return match lock.waits {
                 true => self.park(job, Needs::Slots(slots)),
@@ -93,10 +100,11 @@ impl Run {
     fn check_lock(&mut self, lock: &Lock, slots: &[Slot]) -> Result<()> {
         let own = self.own_slots()?;
         let held = self.transactions.locks.held(lock.claim);
-        let is_meant =
-            |slot: &Slot| own.contains(&slot.0) && held.is_none_or(|held| held.slots.binary_search(slot).is_ok());
+        let is_meant = |slot: &Slot| held.is_none_or(|held| held.slots.binary_search(slot).is_ok());
         if slots.is_empty() || !slots.is_sorted() {
             return Err(Error::internal("a transaction's request for locks is malformed"));
+        } else if !slots.iter().all(|slot| own.contains(&slot.0)) {
+            return Err(repartitioned());
         } else if !slots.iter().all(is_meant) {
             return Err(Error::new(Code::NotReady, "the slots of a transaction's request are not those of its claim"));
         }

@@ -8,7 +8,7 @@ use crate::executor::{BoxedJob, backup};
 use crate::{View, index, operations, rows};
 use bytes::Bytes;
 use keystead_base::clock::Instant;
-use keystead_base::error::Result;
+use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{Command, ReplyBody};
 use keystead_transactions::limits::{HOLD, MAX_SNAPSHOT_BYTES, MAX_SNAPSHOTS, SNAPSHOT_LEASE};
@@ -150,7 +150,10 @@ impl Run {
     /// The reply is sent like that of a read, which proves that no other leader has written meanwhile.
     pub(super) fn obey(&mut self, turn: &mut Turn, job: BoxedJob, id: u64, order: Order) {
         let body = match order {
-            Order::Hold(most) => step_reply(&self.hold(id, most)),
+            Order::Hold(_, slots) if !self.has_slots(slots) => {
+                Err(Error::new(Code::NotReady, "a partition has been split or merged"))
+            }
+            Order::Hold(most, _) => step_reply(&self.hold(id, most)),
             Order::Release(mark, decided) => step_reply(&self.release(id, mark, decided)),
             Order::Renew => {
                 self.transactions.snapshots.readable(id).into_iter().for_each(|kept| {
@@ -221,7 +224,10 @@ impl Run {
         turn.reads.push(Waiting { job, body });
     }
 
-    fn read_marked(&mut self, Look { snapshot, read }: Look) -> Result<(Mark, Named<Option<ReplyBody>>)> {
+    fn read_marked(&mut self, Look { snapshot, slots, read }: Look) -> Result<(Mark, Named<Option<ReplyBody>>)> {
+        if !self.has_slots(slots) {
+            return Err(lost());
+        }
         read.0.iter().try_for_each(|(map, _)| self.check_not_dropped(map))?;
         let (number, view) = match snapshot {
             Some(id) => self.transactions.snapshots.readable(id).map(|kept| (kept.mark, &kept.view))?,

@@ -39,9 +39,11 @@ fn row_of(map: &MapDescriptor, key: &[u8]) -> Bytes {
 pub(super) async fn commit(commit: &Commit, attempt: &mut Attempt) -> Result<(Outcome, Option<Writes>)> {
     let was_reserved = attempt.resume(commit.id);
     Ok(match commit.run(attempt).await? {
-        None if commit.reserves && !was_reserved => (reserve(commit, attempt).await.unwrap_or(Outcome::Conflict), None),
-        None => (Outcome::Conflict, None),
-        writes => (Outcome::Committed, writes),
+        Err(Outcome::Conflict) if commit.reserves && !was_reserved => {
+            (reserve(commit, attempt).await.unwrap_or(Outcome::Conflict), None)
+        }
+        Err(outcome) => (outcome, None),
+        Ok(writes) => (Outcome::Committed, Some(writes)),
     })
 }
 
@@ -118,6 +120,9 @@ impl Run {
     }
 
     pub(super) fn check_share(&mut self, turn: &mut Turn, Check { claim, share, awaited }: Check) -> Result<Verdict> {
+        if !self.has_slots(share.slots) {
+            return Ok(Verdict::Repartitioned);
+        }
         let unlocked = || Error::new(Code::NotReady, "the transaction has lost its locks");
         let held = claim.map(|claim| self.transactions.locks.held(claim).ok_or_else(unlocked)).transpose()?;
         let locked_ms = held.map_or(u64::MAX, |held| held.token.ms());

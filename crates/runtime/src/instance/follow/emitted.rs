@@ -1,7 +1,7 @@
 //! What a source has emitted of a map: each entry's last value, or each shard's last number.
 //!
 //! It gives a change its old value. Being keyed state, it also lets a savepoint continue at any later time and on any
-//! number of partitions: the scan emits the difference to the map.
+//! number of shards: the scan emits the difference to the map.
 
 use crate::errors::unavailable;
 use crate::host::map_codec;

@@ -1,4 +1,4 @@
-//! The step of a source that follows a map: the entries that the partition had when it joined, and the map's journal.
+//! The step of a source that follows a map: the entries that the shard had when it joined, and the map's journal.
 //!
 //! The scan leaves out entries with a revision after the join, because the journal has those. One commit holds the
 //! output, the scan's cursor and the position in the journal.
@@ -9,7 +9,7 @@ mod scan;
 use super::Instance;
 use super::stage::{Effects, RunningStage, STEP_BYTES};
 use crate::errors::unavailable;
-use crate::host::PartitionHost;
+use crate::host::ShardHost;
 use crate::pool::Heartbeat;
 use crate::stored::ProgressRow;
 use emitted::{Emitted, Entry, Origin};
@@ -23,7 +23,7 @@ use keystead_stream::{ErrorKind, Result, Timestamp};
 use scan::Scan;
 use std::time::Duration;
 
-/// A partition adopts the watermark of a map's other partitions this long after it heard of it, because the rows of
+/// A shard adopts the watermark of a map's other shards this long after it heard of it, because the rows of
 /// one statement commit separately in each.
 const ADOPT_AFTER: Duration = Duration::from_millis(250);
 
@@ -32,7 +32,7 @@ pub(super) struct MapReader {
     pub spec: Follow,
     pub follower: Follower,
     scan: Scan,
-    /// The highest watermark of the map's partitions: what may be adopted, and what waits for that.
+    /// The highest watermark of the map's shards: what may be adopted, and what waits for that.
     adoptable: Timestamp,
     heard: Option<(Timestamp, Instant)>,
 }
@@ -40,23 +40,23 @@ pub(super) struct MapReader {
 impl MapReader {
     /// Joins the map's journal, unless the node has done so.
     pub async fn load(instance: &Instance, node: usize) -> keystead_base::error::Result<Option<Self>> {
-        let (layout, rows, partition) = (instance.layout(), &instance.endpoint.port.rows, instance.endpoint.partition);
+        let (layout, rows, shard) = (instance.layout(), &instance.endpoint.port.rows, instance.endpoint.shard);
         let Role::Follow(spec) = &layout.graph.nodes[node].role else { return Ok(None) };
         let map = crate::control::followed_map(&instance.pipeline.env.cluster.view(), &spec.map)?;
-        if Follower::load(rows, layout.id(node))?.is_none_or(|follower| follower.map != map) {
-            let followers = vec![(layout.id(node), Following::Join(map, layout.name.clone()))];
+        if rows.follower(layout.id(node))?.is_none_or(|follower| follower.map != map) {
+            let followers = vec![((layout.id(node), rows.slots), Following::Join(map, layout.name.clone()))];
             let mut commit = Commit { followers, ..Commit::default() };
-            let progress = ProgressRow { checkpoint: None, ..instance.progress(node, partition)? };
-            progress.store(layout.progress(node), partition, &mut commit.writes)?;
+            let progress = ProgressRow { checkpoint: None, ..instance.progress(node, shard)? };
+            progress.store(layout.progress(node), shard, &mut commit.writes)?;
             instance.commit(commit).await?;
         }
         let cancelled = || Error::new(Code::NotReady, "the pipeline no longer follows its map");
-        let follower = Follower::load(rows, layout.id(node))?.ok_or_else(cancelled)?;
+        let follower = rows.follower(layout.id(node))?.ok_or_else(cancelled)?;
         if follower.pipeline != layout.name {
-            let followers = vec![(layout.id(node), Following::Rename(layout.name.clone()))];
+            let followers = vec![((layout.id(node), rows.slots), Following::Rename(layout.name.clone()))];
             instance.commit(Commit { followers, ..Commit::default() }).await?;
         }
-        let scan = Scan::decode(instance.progress(node, partition)?.checkpoint, spec)?;
+        let scan = Scan::decode(instance.progress(node, shard)?.checkpoint, spec)?;
         Ok(Some(MapReader { spec: spec.clone(), follower, scan, adoptable: Timestamp::MIN, heard: None }))
     }
 
@@ -70,15 +70,15 @@ impl MapReader {
     }
 
     /// Whether a step has something to emit or to report.
-    pub fn has_input(&self, host: &PartitionHost) -> bool {
-        self.is_scanning() || self.follower.backlog(&host.rows).ok() != Some(0) || self.is_dropped(host)
+    pub fn has_input(&self, host: &ShardHost) -> bool {
+        self.is_scanning() || self.follower.backlog(&host.rows.replica).ok() != Some(0) || self.is_dropped(host)
     }
 
-    fn is_dropped(&self, host: &PartitionHost) -> bool {
-        host.rows.row_len(&keystead_partition::rows::dropped_row(self.follower.map)).is_some()
+    fn is_dropped(&self, host: &ShardHost) -> bool {
+        host.rows.replica.row_len(&keystead_partition::rows::dropped_row(self.follower.map)).is_some()
     }
 
-    /// Takes note of the highest watermark of the map's partitions.
+    /// Takes note of the highest watermark of the map's shards.
     pub fn hear(&mut self, announced: Timestamp, now: Instant) {
         let delay = if self.spec.shards.is_some() { Duration::ZERO } else { ADOPT_AFTER };
         if announced > self.adoptable {
@@ -90,7 +90,7 @@ impl MapReader {
         }
     }
 
-    /// The watermark that the partition may assume once it has no input.
+    /// The watermark that the shard may assume once it has no input.
     pub fn quiet_watermark(&self, now: Timestamp) -> Timestamp {
         let by_clock = self.spec.clock_lag_ms.map(|ms| now.previous() - Duration::from_millis(ms));
         self.adoptable.max(by_clock.unwrap_or(Timestamp::MIN)).min(Timestamp::MAX.previous())
@@ -112,12 +112,7 @@ struct Pass {
 }
 
 impl RunningStage {
-    pub fn step_changes(
-        &mut self,
-        host: &PartitionHost,
-        heartbeat: &Heartbeat,
-        commit: &mut Commit,
-    ) -> Result<Effects> {
+    pub fn step_changes(&mut self, host: &ShardHost, heartbeat: &Heartbeat, commit: &mut Commit) -> Result<Effects> {
         let (began, mut limit) = (Instant::now(), self.limit);
         loop {
             let Some(reader) = self.reader.as_mut().filter(|reader| !reader.is_dropped(host)) else {
@@ -155,7 +150,7 @@ impl RunningStage {
             }
             emitted.store(&mut writes);
             if reader.is_scanning() && pass.scan == Scan::Done && planted(Bug::SkipJournal) {
-                pass.position = journal::head(&host.rows, reader.follower.map).map_err(unavailable)?;
+                pass.position = journal::head(&host.rows.replica, reader.follower.journal()).map_err(unavailable)?;
             }
             let before = self.progress.clone();
             self.progress.events_in += pass.events;
@@ -165,7 +160,7 @@ impl RunningStage {
             if !reader.holds_watermark() {
                 self.out.advance_watermark(self.progress.watermark);
             }
-            commit.followers.push((self.layout.id(self.node), Following::Advance(pass.position)));
+            commit.followers.push(((self.layout.id(self.node), host.rows.slots), Following::Advance(pass.position)));
             self.is_behind = reader.has_input(host);
             self.adapt_limit(pass.items, writes.as_bytes().len() + self.out.bytes(), began);
             let outbox = self.finish(host, writes, commit)?;
@@ -179,12 +174,12 @@ type Take<'a> = &'a mut dyn FnMut(&mut Pass, Option<Entry>, Origin) -> Result<bo
 
 impl Pass {
     /// The journal comes first, so that writers do not wait for the scan. Appended rows must stay in order instead.
-    fn run(&mut self, reader: &MapReader, host: &PartitionHost, state: u32, take: Take<'_>) -> Result<()> {
-        let Follower { map, .. } = reader.follower;
+    fn run(&mut self, reader: &MapReader, host: &ShardHost, state: u32, take: Take<'_>) -> Result<()> {
         let waits = reader.is_scanning() && (reader.spec.shards.is_some() || planted(Bug::SkipJournal));
         let mut has_room = true;
         while has_room && !waits {
-            let changes = journal::read(&host.rows, map, self.position).map_err(unavailable)?;
+            let changes =
+                journal::read(&host.rows.replica, reader.follower.journal(), self.position).map_err(unavailable)?;
             if changes.is_empty() {
                 break;
             }

@@ -2,7 +2,7 @@
 
 use super::emitted::Entry;
 use crate::errors::unavailable;
-use crate::host::PartitionHost;
+use crate::host::ShardHost;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error};
 use keystead_base::types::Slot;
@@ -27,8 +27,8 @@ fn slot_of(row: &[u8]) -> u16 {
     row.first_chunk().map_or(0, |slot| u16::from_be_bytes(*slot))
 }
 
-/// The partition's first row after `last` that has its slot's prefix.
-fn row_after<P: AsRef<[u8]>>(host: &PartitionHost, last: &[u8], prefix: impl Fn(u16) -> P) -> Option<Bytes> {
+/// The shard's first row after `last` that has its slot's prefix.
+fn row_after<P: AsRef<[u8]>>(host: &ShardHost, last: &[u8], prefix: impl Fn(u16) -> P) -> Option<Bytes> {
     let (after, mut slot) = ([last, &[0]].concat(), slot_of(last).max(*host.slots.start()));
     while host.slots.contains(&slot) {
         let prefix = prefix(slot);
@@ -64,7 +64,7 @@ impl Scan {
     }
 
     /// In slots.
-    pub fn progress(&self, host: &PartitionHost) -> Option<Progress> {
+    pub fn progress(&self, host: &ShardHost) -> Option<Progress> {
         let done = match self {
             Scan::Removed(_) => 0,
             Scan::Entries(row) => slot_of(row).saturating_sub(*host.slots.start()).into(),
@@ -74,7 +74,7 @@ impl Scan {
     }
 
     /// Passes one row, and returns its entry unless that is the journal's or another phase's concern.
-    pub fn next(&mut self, host: &PartitionHost, follower: &Follower, state: u32) -> Result<Option<Entry>> {
+    pub fn next(&mut self, host: &ShardHost, follower: &Follower, state: u32) -> Result<Option<Entry>> {
         match self {
             Scan::Removed(last) => {
                 let row = row_after(host, last, |slot| rows::prefix(slot, Table::State, state));

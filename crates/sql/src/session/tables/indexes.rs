@@ -110,7 +110,7 @@ impl Session {
     async fn unbuilt(&self, index: &Definition) -> Result<(usize, u64)> {
         let store = self.shared.host.store(Role::Read, &index.map)?;
         let search = Search { index: fingerprint(&index.columns), ranges: Vec::new(), is_descending: false, top: None };
-        let found = store.find(&index.map, &Vec::from_iter(0..store.partition_count()), &search).await?;
+        let found = store.find(&index.map, &store.partitions(), &search).await?;
         let building =
             found.iter().filter_map(|found| if let Found::Building(added) = found { Some(added) } else { None });
         Ok(building.fold((0, 0), |(partitions, entries), added| (partitions + 1, entries + added)))

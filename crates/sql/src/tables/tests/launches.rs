@@ -84,7 +84,7 @@ impl Host for Grid {
         unreachable!()
     }
 
-    fn partitions(&self) -> Result<u32> {
+    fn partitions(&self) -> Result<Vec<(u16, u16)>> {
         unreachable!()
     }
 
@@ -136,7 +136,7 @@ impl Host for Grid {
         unreachable!()
     }
 
-    async fn step(&self, _: u32, _: Bytes, _: Option<Bytes>) -> Result<(Bytes, Option<Bytes>)> {
+    async fn step(&self, _: (u16, u16), _: Bytes, _: Option<Bytes>) -> Result<(Bytes, Option<Bytes>)> {
         unreachable!()
     }
 

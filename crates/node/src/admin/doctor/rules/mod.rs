@@ -45,6 +45,7 @@ const RULES: &[Rule] = &[
     pipelines::journal_grows,
     sizing::indexing,
     load::hot,
+    sizing::changing,
     sizing::outgrown,
     sizing::coarse_map_limits,
 ];

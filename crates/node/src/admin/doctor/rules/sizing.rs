@@ -1,9 +1,10 @@
-//! Whether the partition count fits the grid and its maps. These are notes: the count cannot be changed in place.
+//! Whether the partition count fits the grid and its maps.
 
 use super::{LISTED, bytes, counted};
 use crate::admin::doctor::observations::GridObservations;
 use keystead_base::config::MAX_PARTITIONS;
 use keystead_meta::MemberIntent;
+use keystead_meta::partitions::MAX_FACTOR;
 use keystead_wire::report::{Finding, Severity};
 use std::collections::BTreeSet;
 
@@ -14,20 +15,45 @@ const TARGET: u64 = 512 << 20;
 /// With this many partitions per peer, no peer leads more than a quarter above the average.
 const PER_PEER: usize = 4;
 
+/// The partitions are being split or merged, or cannot be.
+pub fn changing(observations: &GridObservations) -> Vec<Finding> {
+    let state = &observations.partitioning;
+    if state.is_settled() {
+        return Vec::new();
+    }
+    let what = format!(
+        "the grid is going from {} to {}: {}",
+        counted(state.count as usize, "partition"),
+        state.wanted,
+        state.reason
+    );
+    let finding = match (&state.obstacle, &state.failure) {
+        (Some(why), _) => Finding::new(Severity::Warning, "repartition_held_up", what, why),
+        (None, Some(why)) => {
+            Finding::new(Severity::Warning, "repartition_retried", what, "remove the cause; the grid tries again")
+                .shown_by(format!("the last change was abandoned: {why}"))
+        }
+        (None, None) => Finding::new(Severity::Note, "repartitioning", what, "wait; the grid serves meanwhile"),
+    };
+    let finding =
+        state.changes.iter().take(LISTED).fold(finding, |finding, change| finding.shown_by(change.to_string()));
+    vec![finding.run("keystead repartition")]
+}
+
 /// Too few partitions to spread over the peers, or partitions that have grown too large.
 pub fn outgrown(observations: &GridObservations) -> Vec<Finding> {
     let partitions = observations.partitions.len();
     let peers = observations.peers.iter().filter(|peer| peer.intent == MemberIntent::Active).count();
-    if partitions == 0 || peers == 0 {
+    if partitions == 0 || peers == 0 || !observations.partitioning.is_settled() {
         return Vec::new();
     }
     let largest = observations.reports().filter_map(|(_, report)| report.largest_partition).max().unwrap_or(0);
     let for_data = (largest.div_ceil(TARGET) as usize).saturating_mul(partitions);
-    let suggested = for_data.max(PER_PEER * peers).min(MAX_PARTITIONS as usize);
+    let suggested = for_data.max(PER_PEER * peers).div_ceil(partitions);
+    let suggested = partitions * suggested.min(MAX_FACTOR as usize).min(MAX_PARTITIONS as usize / partitions);
     let remedy = format!(
-        "the count is fixed: create a new grid with --partitions {suggested} or more, and copy the maps; choose at \
-         least {PER_PEER} partitions per peer and one per {} of data, for the size that the grid will reach",
-        bytes(TARGET)
+        "run `keystead repartition {suggested}`, or `keystead repartition auto`; a running pipeline allows only a \
+         divisor of its shards"
     );
     let mut findings = Vec::new();
     let most_led = partitions.div_ceil(peers);

@@ -90,8 +90,27 @@ fn a_healthy_grid_has_no_findings() {
 }
 
 #[test]
+fn a_change_of_the_partition_count() {
+    let begin = |observations: &mut GridObservations| {
+        let state = &mut observations.partitioning;
+        (state.count, state.wanted, state.left, state.reason) = (8, 16, 8, "the grid has 7 peers".to_owned());
+    };
+    check("going", begin, &[(Note, "repartitioning", &["from 8 partitions to 16: the grid has 7 peers"])]);
+    let held_up = |observations: &mut GridObservations| {
+        begin(observations);
+        observations.partitioning.obstacle = Some("a restore is incomplete".to_owned());
+    };
+    check("held up", held_up, &[(Warning, "repartition_held_up", &["a restore is incomplete"])]);
+    let retried = |observations: &mut GridObservations| {
+        begin(observations);
+        observations.partitioning.failure = Some("the disk is full".to_owned());
+    };
+    check("retried", retried, &[(Warning, "repartition_retried", &["the disk is full"])]);
+}
+
+#[test]
 fn a_grid_that_has_outgrown_its_partition_count() {
-    let words = ["3 partitions cannot be balanced over 4 peers", "--partitions 16"];
+    let words = ["3 partitions cannot be balanced over 4 peers", "repartition 18"];
     check("few", |observations| observations.partitions.truncate(3), &[(Note, "too_few_partitions", &words)]);
     check(
         "uneven",
@@ -100,7 +119,7 @@ fn a_grid_that_has_outgrown_its_partition_count() {
     );
     check("even enough", |observations| observations.partitions.truncate(6), &[]);
     check("at the limit", |observations| report(observations, 2).largest_partition = Some(2 << 30), &[]);
-    let words = ["3072 MiB", "--partitions 48"];
+    let words = ["3072 MiB", "repartition 48"];
     check(
         "large",
         |observations| report(observations, 2).largest_partition = Some(3 << 30),

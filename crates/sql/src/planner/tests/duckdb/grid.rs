@@ -42,11 +42,16 @@ impl Host for Grid {
         Ok(self.0[map].iter().find(|entry| entry.key == key).cloned())
     }
 
-    fn partitions(&self) -> Result<u32> {
-        Ok(PARTITIONS)
+    fn partitions(&self) -> Result<Vec<(u16, u16)>> {
+        Ok((0..PARTITIONS as u16).map(|slot| (slot, slot)).collect())
     }
 
-    async fn step(&self, partition: u32, fragment: Bytes, _: Option<Bytes>) -> Result<(Bytes, Option<Bytes>)> {
+    async fn step(
+        &self,
+        (partition, _): (u16, u16),
+        fragment: Bytes,
+        _: Option<Bytes>,
+    ) -> Result<(Bytes, Option<Bytes>)> {
         let mut step = Step::decode(&fragment, &Functions::default())?;
         for entry in self.0[step.map()].iter().skip(partition as usize).step_by(PARTITIONS as usize) {
             step.add(&entry.key, entry.codec, &entry.value)?;

@@ -1,0 +1,81 @@
+//! Keeps partitions splitting and merging during the faults. After healing, the grid must reach the wanted count.
+
+use super::clients::connect;
+use super::shape::Shape;
+use super::{Records, survey};
+use crate::checks::Violation;
+use crate::dice::Dice;
+use crate::machine::Life;
+use crate::simulation::Simulation;
+use crate::{tally, trace};
+use keystead::Client;
+use keystead::clock::sleep;
+use std::time::Duration;
+
+/// The counts that one run moves between. Each divides the next.
+const LADDERS: [&[u32]; 6] = [&[1, 2, 4], &[1, 3, 6], &[2, 6], &[1, 5], &[1, 3], &[2, 4]];
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a count is waited for before the next is set.
+const TURN: Duration = Duration::from_millis(1_500);
+/// How long the last count may take after healing.
+const SETTLES_WITHIN: Duration = Duration::from_secs(40);
+
+/// Has the partitions of this many in 1,000 seeds change.
+pub(super) fn draw(shape: &mut Shape, seed: u64, per_mille: u32) {
+    let mut dice = Dice::new(seed, "counts");
+    let ladders = Vec::from_iter(LADDERS.into_iter().filter(|ladder| ladder.contains(&shape.partitions)));
+    shape.counts = if dice.per_mille(per_mille) { dice.pick(&ladders).to_vec() } else { Vec::new() };
+}
+
+/// Starts the client that sets the counts, if the shape has any.
+pub(super) fn start(
+    simulation: &mut Simulation,
+    (seed, quiet_from): (u64, Duration),
+    shape: &Shape,
+    endpoints: &[String],
+    records: &Records,
+) {
+    if shape.counts.is_empty() {
+        return;
+    }
+    let (counts, endpoints, records) = (shape.counts.clone(), endpoints.to_vec(), records.clone());
+    simulation.client("splitter", move |life| async move {
+        let client = connect(&life, &endpoints).await;
+        change_counts(&life, &client, (seed, quiet_from), &counts).await;
+        let state = settled(&client, quiet_from + SETTLES_WITHIN).await;
+        let unfinished = state.err().map(|what| Violation { check: "repartitioning ends", what });
+        records.violations.borrow_mut().extend(unfinished);
+        tally::operations("splits and merges", committed(&records) as usize);
+    });
+}
+
+async fn change_counts(life: &Life, client: &Client, (seed, quiet_from): (u64, Duration), counts: &[u32]) {
+    let mut dice = Dice::new(seed, "splitter");
+    // A pipeline that is launched after the first request has more shards than partitions.
+    sleep(Duration::from_millis(*dice.pick(&[0, 1_500]))).await;
+    while trace::now() < quiet_from {
+        let count = *dice.pick(counts);
+        let set = client.set_partitions(count).await;
+        crate::event!(&life.name, "sets {count}: {:?}", set.as_ref().map(|it| it.count).map_err(|error| error.code));
+        if set.is_ok_and(|state| !state.is_settled()) {
+            drop(settled(client, trace::now() + TURN).await);
+        }
+        sleep(Duration::from_millis(dice.between(10, 400))).await;
+    }
+}
+
+/// Waits until the grid has the wanted count, or says what it has at the deadline.
+async fn settled(client: &Client, until: Duration) -> Result<(), String> {
+    loop {
+        match client.partitioning().await {
+            Ok(state) if state.is_settled() => return Ok(()),
+            state if trace::now() >= until => return Err(format!("{state:?}")),
+            _ => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// The splits and merges that have been committed.
+pub(super) fn committed(records: &Records) -> u64 {
+    survey::facts(records).map_or(0, |view| view.generation())
+}

@@ -1,0 +1,155 @@
+//! Sends a parent's rows to its children: a fuzzy scan, and then the changes since its start until the seal.
+
+use crate::messages::{Courier, End, Message, Part, Piece, Plan, Row};
+use bytes::Bytes;
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, try_join_all};
+use keystead_base::clock;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{PartitionId, RunId};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// A piece is closed at this size. A larger row has a piece of its own.
+const PIECE_BYTES: usize = 512 << 10;
+/// What a row adds to a log entry besides its bytes, at most.
+const ROW_OVERHEAD: usize = 16;
+/// With fewer changes in a round, the seal may follow.
+const CLOSE_BYTES: usize = 256 << 10;
+/// With more changes in a round of the scan, the parent's writes are slowed. The record of changes has a limit.
+const SCAN_LAG_BYTES: usize = 8 << 20;
+const MAX_BRAKE_MS: u64 = 128;
+/// Longer than a failover of the child.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between rounds while the copy waits for the seal.
+const ROUND_PAUSE: Duration = Duration::from_millis(10);
+
+/// The rows of a parent.
+pub trait Parent: Send + Sync + 'static {
+    /// Some rows after a cursor, and the cursor for the next ones.
+    fn scan(&self, after: Option<Bytes>) -> BoxFuture<'_, Result<(Vec<Row>, Option<Bytes>)>>;
+
+    /// The rows that have changed since the last call that returned any, if they have at least this many bytes.
+    ///
+    /// # Errors
+    /// If changes have been lost.
+    fn changes(&self, min_bytes: usize) -> Result<Vec<Row>>;
+
+    /// A row as a child stores it; `None` if that child does not.
+    ///
+    /// # Errors
+    /// For a row of an unknown kind, which would otherwise be lost.
+    fn for_child(&self, child: Part, row: &Row) -> Result<Option<Row>>;
+}
+
+/// What a running copy tells the parent's executor.
+#[derive(Debug, Default)]
+pub struct CopyState {
+    is_close: AtomicBool,
+    brake_ms: AtomicU64,
+}
+
+impl CopyState {
+    /// Whether so little is left that a seal would be short.
+    pub fn is_close(&self) -> bool {
+        self.is_close.load(Relaxed)
+    }
+
+    /// The pause after each of the parent's batches that lets the copy catch up.
+    pub fn brake(&self) -> Duration {
+        Duration::from_millis(self.brake_ms.load(Relaxed))
+    }
+
+    fn adapt_brake(&self, is_behind: bool) {
+        let now = self.brake_ms.load(Relaxed);
+        self.brake_ms.store(if is_behind { (2 * now).clamp(1, MAX_BRAKE_MS) } else { now / 2 }, Relaxed);
+    }
+}
+
+/// The copy of one parent, in one run of its executor.
+pub struct Copier {
+    /// The rows.
+    pub rows: Box<dyn Parent>,
+    /// The way to the children.
+    pub courier: Arc<dyn Courier>,
+    /// The change.
+    pub plan: Plan,
+    /// The parent and its run.
+    pub sender: (PartitionId, RunId),
+    /// Where it reports.
+    pub state: Arc<CopyState>,
+}
+
+fn size_of((row, value): &Row) -> usize {
+    ROW_OVERHEAD + row.len() + value.as_ref().map_or(0, Bytes::len)
+}
+
+impl Copier {
+    /// Copies until the children have committed every row. `sealed` resolves once the parent's rows are final.
+    ///
+    /// # Errors
+    /// Why a child did not take a piece, or the rows could not be read.
+    pub async fn run(self, mut sealed: oneshot::Receiver<End>) -> Result<()> {
+        let (mut numbers, mut cursor) = (vec![0; self.plan.children.len()], None);
+        loop {
+            let mut rows;
+            (rows, cursor) = self.rows.scan(cursor).await?;
+            let changes = self.rows.changes(PIECE_BYTES)?;
+            self.state.adapt_brake(changes.iter().map(size_of).sum::<usize>() > SCAN_LAG_BYTES);
+            rows.extend(changes);
+            self.send(&mut numbers, &rows, None).await?;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        let (mut before, mut pause) = (usize::MAX, Duration::ZERO);
+        loop {
+            let given_up = |_| Error::new(Code::ConditionFailed, "the copy was given up");
+            // First the seal, so that the changes that follow are all.
+            let end = clock::timeout(pause, &mut sealed).await.ok().transpose().map_err(given_up)?;
+            let changes = self.rows.changes(0)?;
+            let bytes = changes.iter().map(size_of).sum();
+            let is_close = bytes < CLOSE_BYTES;
+            if !is_close {
+                self.state.adapt_brake(bytes > before - before / 4);
+            }
+            self.send(&mut numbers, &changes, end).await?;
+            if end.is_some() {
+                return Ok(());
+            }
+            self.state.is_close.store(is_close, Relaxed);
+            (before, pause) = (bytes, if bytes < CLOSE_BYTES / 4 { ROUND_PAUSE } else { Duration::ZERO });
+        }
+    }
+
+    async fn send(&self, numbers: &mut [u64], rows: &[Row], end: Option<End>) -> Result<()> {
+        let each = self.plan.children.iter().zip(numbers).map(|(child, next)| self.send_to(*child, next, rows, end));
+        try_join_all(each).await.map(drop)
+    }
+
+    async fn send_to(&self, child: Part, next: &mut u64, rows: &[Row], end: Option<End>) -> Result<()> {
+        let (mut piece, mut bytes) = (Vec::new(), 0);
+        for row in rows {
+            let Some(row) = self.rows.for_child(child, row)? else { continue };
+            if bytes > 0 && bytes + size_of(&row) > PIECE_BYTES {
+                self.send_piece(child, next, std::mem::take(&mut piece), None).await?;
+                bytes = 0;
+            }
+            bytes += size_of(&row);
+            piece.push(row);
+        }
+        // The first piece is sent even without rows, so that the child is known to run before the seal.
+        if bytes > 0 || end.is_some() || *next == 0 {
+            self.send_piece(child, next, piece, end).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_piece(&self, child: Part, next: &mut u64, rows: Vec<Row>, end: Option<End>) -> Result<()> {
+        let ((parent, run), parents) = (self.sender, self.plan.parents.len());
+        let piece = Message::Piece(Piece { parent, run, number: *next, parents, rows, end });
+        *next += 1;
+        piece.send(&*self.courier, child, PIECE_TIMEOUT).await
+    }
+}

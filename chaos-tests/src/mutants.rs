@@ -65,6 +65,8 @@ const MEMORY: &[&str] = &["no word of a replica that lost its memory"];
 
 const LEDGER: &[&str] = &["windows are complete", "each event once"];
 
+const WATCH: &[&str] = &["watch without gap or repeat"];
+
 const TORN: &[&str] = &["transactions are whole", "no dependency cycle"];
 
 /// All planted bugs. Some appear twice: a focused scenario finds the bug immediately, and a scenario with complete
@@ -109,6 +111,17 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::SnapshotWithoutDecisions, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::IgnoreExpiredHold, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::CheckThroughLock, scenario: "transactions", checks: TORN, quick: false },
+    Mutant { bug: Bug::CommitUnsealed, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::ReadSealed, scenario: "repartition", checks: &["linearizability"], quick: false },
+    Mutant { bug: Bug::OpenUndecided, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::UnsealStaleView, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::SealInMemory, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::ResumeCopy, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::LatePiece, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::DropSessions, scenario: "repartition", checks: TWICE, quick: false },
+    Mutant { bug: Bug::RevisionOfOneParent, scenario: "repartition", checks: WATCH, quick: false },
+    Mutant { bug: Bug::WatchSkipsParent, scenario: "repartition", checks: WATCH, quick: false },
+    Mutant { bug: Bug::StepLostInSharedEntry, scenario: "pipelines", checks: LEDGER, quick: false },
 ];
 
 /// Plants a bug in this process.

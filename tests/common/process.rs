@@ -16,7 +16,7 @@ pub struct Peer {
     pub address: String,
     http: String,
     data: PathBuf,
-    seeds: Vec<String>,
+    pub seeds: Vec<String>,
     options: Vec<String>,
     child: Option<PeerProcess>,
 }

@@ -168,6 +168,13 @@ impl Grid {
         if !found.is_empty() {
             return Ok(found);
         }
+        let mut state = self.client.partitioning().await?;
+        if state.is_settled() && state.wanted != PARTITIONS {
+            state = self.client.set_partitions(PARTITIONS).await?;
+        }
+        if !state.is_settled() {
+            return Ok(vec![format!("partitions are being split or merged: {state:?}")]);
+        }
         let partitions = self.client.partitions().await?;
         for partition in &partitions {
             let id = partition.id;

@@ -14,7 +14,7 @@ use keystead::storage::backend::{
 };
 use keystead::storage::disk::StdDisk;
 use keystead::storage::log::LogConfig;
-use keystead::types::{GroupId, PartitionId};
+use keystead::types::GroupId;
 use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -117,7 +117,8 @@ async fn answer(grid: &Grid, ask: Ask) -> Told {
         }
         Ask::Ready => done(grid.wait_ready(READY).await),
         Ask::Replicas => {
-            let groups = std::iter::once(GroupId::META).chain((0..PARTITIONS).map(|id| PartitionId(id).group()));
+            let ranges = grid.node().directory.view().ranges().into_owned();
+            let groups = std::iter::once(GroupId::META).chain(ranges.iter().map(|range| range.id.group()));
             Told::Replicas(groups.filter_map(|group| held(grid, group)).collect())
         }
     }

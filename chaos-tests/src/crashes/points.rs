@@ -14,6 +14,8 @@ pub(super) enum How {
     Elections,
     /// The guest is drained and undrained.
     Moves,
+    /// Partitions are split and merged. Every peer is armed, since any may lead the group that comes to the point.
+    Splits,
     /// The peer is down until the others have purged the entries it needs, and restarts armed.
     Absence,
     /// The peer is started armed.
@@ -92,6 +94,11 @@ pub(super) const PLAN: &[Planned] = &[
     at("sled-before-drop", SLED, How::Absence, 0),
     at("landing-after-file", GUEST, How::Moves, 1),
     at("landed-after-rows", GUEST, How::Moves, 0),
+    also_all(at("repartition-piece", SLED, How::Splits, 2)),
+    also_all(at("repartition-before-seal", FILES, How::Splits, 1)),
+    also_all(at("repartition-after-seal", SLED, How::Splits, 1)),
+    also_all(at("repartition-before-commit", FILES, How::Splits, 1)),
+    also_all(at("repartition-after-commit", SLED, How::Splits, 1)),
     at("snapshot-before-piece", FILES, How::Moves, 1),
     at("snapshot-before-end", SLED, How::Moves, 0),
     at("receive-before-piece", GUEST, How::Moves, 2),

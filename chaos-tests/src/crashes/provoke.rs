@@ -4,6 +4,7 @@ use super::control::Ask;
 use super::grid::{GUEST, Grid};
 use super::load::Load;
 use super::moving::Mover;
+use super::peer::PARTITIONS;
 use super::points::{How, Planned};
 use super::poll_budget::PollBudget;
 use keystead::clock;
@@ -42,6 +43,13 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
                 }
                 grid.start_all().await?;
             }
+            return Ok(());
+        }
+        How::Splits => {
+            for peer in &mut grid.peers {
+                peer.ask(&Ask::Arm(planned.point.to_owned(), actions.clone())).await?;
+            }
+            wait(grid, load, planned, &Vec::from_iter(0..=GUEST)).await;
             return Ok(());
         }
         How::Start | How::Absence => {
@@ -142,6 +150,10 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, tried
             load.go_on();
         }
         How::Elections => elect(grid, planned).await,
+        How::Splits => {
+            let has_all = grid.client.partitioning().await.is_ok_and(|state| state.wanted == PARTITIONS);
+            drop(grid.client.set_partitions(if has_all { PARTITIONS / 2 } else { PARTITIONS }).await);
+        }
         // The mover already causes moves, but always of the same few partitions. A peer that leads none of them never
         // takes part, so force elections.
         How::Moves if grid.mover.is_some() => {

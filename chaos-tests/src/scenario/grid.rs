@@ -217,6 +217,8 @@ pub fn harsh_moving(seed: u64) -> Vec<Violation> {
 
 /// Faults while partitions split and merge all the time.
 pub fn repartition(seed: u64) -> Vec<Violation> {
+    #[cfg(feature = "faults")]
+    keystead_base::planted::repeat_steps(seed.is_multiple_of(3));
     run(seed, Kind::Repartition)
 }
 

@@ -78,7 +78,7 @@ pub struct StartArgs {
     /// The data directory [default: the platform's, with keystead/LISTEN_PORT]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Partitions of a new grid, fixed for its life: about 4 per peer, at the size it will reach
+    /// Partitions of a new grid; `keystead repartition` changes them later
     /// [default: 12, or the count of the existing grid]
     #[arg(long)]
     pub partitions: Option<u32>,

@@ -11,5 +11,7 @@ mod recover;
 mod redis;
 mod redis_server;
 mod redis_slots;
+#[cfg(feature = "sql")]
+mod repartition;
 mod restart;
 mod transfer;

@@ -62,7 +62,7 @@ pub(super) fn check_count(view: &MetaView, table: &TableRow, count: u32) -> Resu
     check_shards(view, count)
 }
 
-fn check_shards(view: &MetaView, count: u32) -> Result<()> {
+pub(super) fn check_shards(view: &MetaView, count: u32) -> Result<()> {
     let mut pipelines = view.extensions.pipelines.all().map(|each| (&each.row.name, view.shards(&each.row)));
     let Some((name, shards)) = pipelines.find(|(_, shards)| !shards.is_multiple_of(count)) else { return Ok(()) };
     let what = format!("the {shards} shards of the pipeline {name:?} cannot be spread over {count} partitions");

@@ -1,10 +1,10 @@
 //! Chooses the number of partitions for a grid's peers and data. Pure.
 
-use super::changes::check_count;
+use super::changes::{check_count, check_shards};
 use super::{TableRow, store};
 use crate::{MetaView, RowChange};
 use keystead_base::config::MAX_PARTITIONS;
-use keystead_base::error::{Error, Result};
+use keystead_base::error::Result;
 
 /// The mean size of partitions that a grid aims to stay under, so that moves and restarts are short.
 const PARTITION_BYTES: u64 = 1 << 30;
@@ -27,8 +27,6 @@ pub struct Demand {
 pub struct Proposal {
     pub count: u32,
     pub reason: String,
-    /// Why the count is not as high as the demand asks for.
-    pub obstacle: Option<Error>,
 }
 
 /// The counts that a grid with this one chooses from, in rising order. Each divides the next.
@@ -54,23 +52,28 @@ pub fn propose(view: &MetaView, demand: Demand) -> Option<Proposal> {
     let holds_data = |count: u32| demand.bytes <= u64::from(count) * if count < table.wanted { most / 2 } else { most };
     let all = ladder(table.wanted);
     let needed = all.iter().copied().find(|count| *count >= for_peers && holds_data(*count)).or(all.last().copied())?;
-    let reason = match all.iter().find(|count| **count >= for_peers) {
-        Some(count) if *count < needed => format!("the grid has {} MiB of data", demand.bytes >> 20),
-        _ if demand.peers == 1 => "the grid has one peer".to_owned(),
-        _ => format!("the grid has {} peers", demand.peers),
+    let below = all.iter().copied().rfind(|count| (for_peers..needed).contains(count));
+    let mut reason = match below {
+        Some(count) => format!("the grid has too much data for a count of {count}"),
+        None if demand.peers == 1 => "the grid has one peer".to_owned(),
+        None => format!("the grid has {} peers", demand.peers),
     };
     let reachable = all.into_iter().filter(|count| check_count(view, table, *count).is_ok());
     let count = reachable.min_by_key(|count| (count.abs_diff(needed), *count > needed)).unwrap_or(table.wanted);
     let count = count.clamp(needed.min(table.wanted), needed.max(table.wanted));
-    Some(Proposal { count, reason, obstacle: check_count(view, table, needed).err().filter(|_| count < needed) })
+    if let Some(obstacle) = check_shards(view, needed).err().filter(|_| count < needed) {
+        reason += &format!(", but {}", obstacle.what);
+    }
+    Some(Proposal { count, reason })
 }
 
-/// Makes a proposal the wanted count. No changes if the count is no longer automatic, or is wanted already.
+/// Makes a proposal the wanted count. No changes if the count is no longer automatic, or is wanted for this reason.
 ///
 /// # Errors
 /// If the count cannot be reached.
 pub fn adopt(view: &MetaView, proposal: &Proposal) -> Result<Vec<RowChange>> {
-    let is_new = |table: &&TableRow| table.is_automatic && table.wanted != proposal.count;
+    let is_new =
+        |table: &&TableRow| table.is_automatic && (table.wanted, &table.reason) != (proposal.count, &proposal.reason);
     let Some(table) = view.partition_table().filter(is_new) else { return Ok(Vec::new()) };
     check_count(view, table, proposal.count)?;
     Ok(vec![store(view, Some(&TableRow { wanted: proposal.count, reason: proposal.reason.clone(), ..table.clone() }))?])

@@ -12,8 +12,8 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::flow::Backoff;
-use keystead_base::types::GroupId;
-use keystead_meta::partitions::{self, Change, Demand, Range};
+use keystead_base::types::{GroupId, NodeId};
+use keystead_meta::partitions::{self, Change, Demand, Proposal, Range};
 use keystead_meta::{Liveness, MemberIntent, MetaView};
 use keystead_partition::MapDirectory;
 use keystead_repartition::{Part, Plan, coordinate};
@@ -66,6 +66,22 @@ impl Leading {
 
 fn ids(ranges: &[Range]) -> Vec<u32> {
     ranges.iter().map(|range| range.id.0).collect()
+}
+
+/// The number of members that take data.
+pub(crate) fn takers(view: &MetaView, gone: &BTreeSet<NodeId>) -> u32 {
+    let members = view.members.values().map(|member| &member.row);
+    members.filter(|it| it.intent == MemberIntent::Active && it.weight > 0 && !gone.contains(&it.node)).count() as u32
+}
+
+/// The automatic count for this many peers and the present data.
+pub(crate) async fn proposal(status: &Status, view: &MetaView, peers: u32) -> Result<Option<Proposal>> {
+    let (all, memory_limit) = (status.partitions().await?, status.hosting.parts.memory.limit());
+    let demand = Demand { peers, bytes: all.iter().map(|partition| partition.bytes).sum(), memory_limit };
+    // A partition without a leader reports no size.
+    let is_complete = all.iter().all(|partition| partition.leader.is_some());
+    let is_higher = |count| view.partition_table().is_some_and(|table| count > table.wanted);
+    Ok(partitions::propose(view, demand).filter(|proposal| is_complete || is_higher(proposal.count)))
 }
 
 impl Repartitioner {
@@ -131,25 +147,18 @@ impl Repartitioner {
     /// Returns whether it has changed the wanted count.
     async fn choose_count(&self, view: &MetaView, liveness: &Liveness, leading: &mut Leading) -> Result<bool> {
         let Some(table) = view.partition_table().filter(|table| table.is_automatic) else { return Ok(false) };
-        let members = view.members.values().map(|member| &member.row);
-        let takers = members
-            .filter(|it| it.intent == MemberIntent::Active && it.weight > 0 && !liveness.gone.contains(&it.node));
-        let peers = takers.count() as u32;
+        let peers = takers(view, &liveness.gone);
         if leading.measured.is_some_and(|(at, known)| at.elapsed() < MEASURE_EVERY && known == peers) {
             return Ok(false);
         }
         leading.measured = Some((Instant::now(), peers));
-        let all = self.status.partitions().await?;
-        let memory_limit = self.status.hosting.parts.memory.limit();
-        let demand = Demand { peers, bytes: all.iter().map(|partition| partition.bytes).sum(), memory_limit };
-        let Some(proposal) = partitions::propose(view, demand) else { return Ok(false) };
-        // A partition without a leader reports no size.
-        let may_lower = proposal.count < table.wanted && all.iter().all(|partition| partition.leader.is_some());
-        leading.lower_since = may_lower.then(|| leading.lower_since.unwrap_or_else(Instant::now));
-        if proposal.count <= table.wanted && leading.lower_since.is_none_or(|since| since.elapsed() < LOWER_AFTER) {
-            return Ok(false);
-        }
-        tracing::info!(count = proposal.count, reason = proposal.reason, "changing the number of partitions");
+        let proposal = proposal(&self.status, view, peers).await?;
+        let is_lower = proposal.as_ref().is_some_and(|proposal| proposal.count < table.wanted);
+        leading.lower_since = is_lower.then(|| leading.lower_since.unwrap_or_else(Instant::now));
+        let is_due = leading.lower_since.is_none_or(|since| since.elapsed() >= LOWER_AFTER);
+        let is_new = |it: &Proposal| is_due && (it.count, &it.reason) != (table.wanted, &table.reason);
+        let Some(proposal) = proposal.filter(is_new) else { return Ok(false) };
+        tracing::info!(count = proposal.count, reason = proposal.reason, "chose the number of partitions");
         self.meta_store.write(partitions::adopt(view, &proposal)?).await.map(|()| true)
     }
 

@@ -8,6 +8,7 @@ use crate::admin::preview;
 use crate::admin::rebalance::{PauseInfo, RebalanceInfo, pause_of};
 use crate::cluster::directory::META_MAP;
 use crate::control::recovery::RecoveryReport;
+use crate::control::repartition;
 use crate::service::compute::{
     Broadcast, CancelReport, ComputeService, PartitionAnswer, Scatter, ScatterEvent, StartJob,
 };
@@ -268,6 +269,13 @@ impl GridService for Node {
         let plan = |view: &meta::MetaView| Ok(((), meta::partitions::set_count(view, count)?));
         self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))?;
         tracing::info!(?count, "the number of partitions was set");
+        // An operator does not wait for the delay before a lower automatic count.
+        let view = self.directory.view();
+        let peers = repartition::takers(&view, &Default::default());
+        if let Some(proposal) = repartition::proposal(&self.status, &view, peers).await? {
+            let plan = |view: &meta::MetaView| Ok(((), meta::partitions::adopt(view, &proposal)?));
+            self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))?;
+        }
         Ok(self.status.partitioning().await)
     }
 

@@ -1,0 +1,177 @@
+//! Real peers split and merge their partitions under SQL, a view, Redis clients, a watch and backups.
+
+use super::redis::{ask, cli, connect, fill, start};
+use super::redis_slots::pipeline;
+use crate::common::process::{Peer, keystead, peers};
+use crate::common::until;
+use keystead::Client;
+use keystead::types::{KeyCodec, ValueCodec, WatchKind};
+use keystead_resp::reply::Reply;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::thread::JoinHandle;
+
+const OPTIONS: &[&str] = &["--partitions", "1", "--redis", "127.0.0.1:0"];
+const KEYS: usize = 8;
+
+fn sql(address: &str, script: &str) -> String {
+    let output = keystead(&[address], &["sql", "--format", "csv", "-e", script]);
+    assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().to_owned()
+}
+
+/// Clients that each repeat a round, which must never fail.
+#[derive(Default)]
+struct Load {
+    stop: Arc<AtomicBool>,
+    clients: Vec<(Arc<AtomicUsize>, JoinHandle<()>)>,
+}
+
+impl Load {
+    fn add(&mut self, mut round: impl FnMut(usize) + Send + 'static) {
+        let (stop, rounds) = (self.stop.clone(), Arc::new(AtomicUsize::new(0)));
+        let done = rounds.clone();
+        let work = move || {
+            while !stop.load(Relaxed) {
+                round(done.load(Relaxed));
+                done.fetch_add(1, Relaxed);
+            }
+        };
+        self.clients.push((rounds, std::thread::Builder::new().spawn(work).unwrap()));
+    }
+
+    async fn goes_on(&self) {
+        for (rounds, thread) in &self.clients {
+            let goal = rounds.load(Relaxed) + 2;
+            until("more rounds", async || rounds.load(Relaxed) >= goal || thread.is_finished()).await;
+            assert!(!thread.is_finished(), "a client has failed");
+        }
+    }
+
+    /// The rounds of each client.
+    fn end(self) -> Vec<usize> {
+        self.stop.store(true, Relaxed);
+        self.clients.into_iter().map(|(rounds, thread)| thread.join().map(|()| rounds.load(Relaxed)).unwrap()).collect()
+    }
+}
+
+/// Inserts rows, increments counters, and moves money between slots.
+fn load(peer: &Peer) -> Load {
+    let (mut load, address) = (Load::default(), peer.address.clone());
+    load.add(move |round| {
+        let rows = Vec::from_iter((10 * round..10 * round + 10).map(|id| format!("({id}, {})", id % 5)));
+        let script =
+            format!("INSERT INTO orders VALUES {}; SELECT COUNT(*) FROM orders WHERE item = 3", rows.join(","));
+        assert_eq!(sql(&address, &script), (2 * round + 2).to_string());
+    });
+    let mut redis = connect(peer);
+    load.add(move |round| {
+        (0..2 * KEYS).for_each(|at| redis.send(&["incr", &format!("counter-{}", at % KEYS)]).unwrap());
+        (0..2 * KEYS).for_each(|at| assert_eq!(redis.receive().unwrap(), Reply::from(2 * round + at / KEYS + 1)));
+    });
+    let mut redis = connect(peer);
+    load.add(move |round| {
+        let replies = pipeline(&mut redis, &["multi", "decr from", "incr to", "exec"]);
+        assert_eq!(replies[3].items(), [Reply::Int(-1 - round as i64), Reply::from(round + 1)]);
+    });
+    load
+}
+
+/// Increments counters, and sees each value in a watch, until it is stopped.
+async fn count_and_watch(client: Client, stop: Arc<AtomicBool>) {
+    client.create_map("watched", KeyCodec::Utf8, ValueCodec::I64, 0).await.unwrap();
+    let mut watch = client.watch("watched").start();
+    watch.next().await.unwrap();
+    for round in (1_i64..).take_while(|_| !stop.load(Relaxed)) {
+        for key in 0..KEYS {
+            assert_eq!(client.increment("watched", format!("k{key}"), 1).await.unwrap().value, round);
+        }
+        let mut seen = Vec::new();
+        while seen.len() < KEYS {
+            for event in watch.next().await.unwrap().events {
+                assert!(matches!(&event.kind, WatchKind::Put(it) if it.data[..] == round.to_le_bytes()), "{event:?}");
+                assert!(!seen.contains(&event.key), "{event:?} came twice");
+                seen.push(event.key);
+            }
+        }
+    }
+}
+
+async fn reaches(client: &Client, count: u32) {
+    let has_count = async || client.partitioning().await.is_ok_and(|it| it.is_settled() && it.count == count);
+    until(&format!("{count} partitions"), has_count).await;
+}
+
+async fn grow_and_shrink(most: usize) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(most, dir.path(), OPTIONS);
+    let first = peers[0].address.clone();
+    peers.iter_mut().for_each(|peer| peer.seeds = vec![first.clone()]);
+    start(&mut peers[..1]).await;
+    assert_eq!(cli(&peers[0], "repartition auto"), "1 partition; automatic: the grid has one peer\n");
+    sql(
+        &first,
+        "CREATE TABLE orders (id INT PRIMARY KEY, item INT); CREATE INDEX by_item ON orders (item);
+         CREATE MATERIALIZED VIEW sold AS SELECT item, COUNT(*) AS n FROM orders GROUP BY item",
+    );
+    fill(&mut connect(&peers[0]), "large", 2_000);
+    let (client, load) = (Client::connect(vec![first.clone()], Default::default()).await.unwrap(), load(&peers[0]));
+    let watching = tokio::spawn(count_and_watch(client.clone(), load.stop.clone()));
+    load.goes_on().await;
+
+    start(&mut peers[1..3]).await;
+    reaches(&client, 3).await;
+    assert!(cli(&peers[0], "members --wait 60").contains("n3"));
+    load.goes_on().await;
+    start(&mut peers[3..]).await;
+    // The view has 12 shards.
+    reaches(&client, 12).await;
+    assert!(cli(&peers[0], "repartition 24").contains("the 12 shards of the pipeline"));
+    load.goes_on().await;
+
+    assert!(cli(&peers[0], "members --wait 60").contains("n4"));
+    assert!(cli(&peers[0], "repartition 3 --no-wait").contains("on the way to 3"));
+    let store = dir.path().join("backup");
+    peers[1].kill();
+    load.goes_on().await;
+    start(&mut peers[1..2]).await;
+    assert!(keystead(&[&first], &["backup", store.to_str().unwrap(), "--snapshot"]).status.success());
+    for peer in &peers[3..] {
+        assert!(keystead(&[&first], &["remove", &peer.name]).status.success());
+    }
+    assert_eq!(cli(&peers[0], "repartition 3"), "3 partitions; pinned: an operator has set the count\n");
+    load.goes_on().await;
+
+    let rounds = load.end();
+    watching.await.unwrap();
+    for peer in &mut peers[..3] {
+        peer.kill();
+    }
+    start(&mut peers[..3]).await;
+    let rows = (10 * rounds[0]).to_string();
+    assert_eq!(sql(&peers[1].address, "SELECT COUNT(*) FROM orders"), rows);
+    until("the view", async || sql(&first, "SELECT SUM(n) FROM sold") == rows).await;
+    let mut redis = connect(&peers[2]);
+    assert_eq!(ask(&mut redis, "incr counter-0"), Reply::from(2 * rounds[1] + 1));
+    assert_eq!(ask(&mut redis, "incr to"), Reply::from(rounds[2] + 1));
+    assert_eq!(ask(&mut redis, "smembers large").items().len(), 2_000);
+    drop(peers);
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut restored = crate::common::process::peers(1, dir.path(), OPTIONS);
+    start(&mut restored).await;
+    assert!(keystead(&[&restored[0].address], &["restore", store.to_str().unwrap()]).status.success());
+    let replies = pipeline(&mut connect(&restored[0]), &["incrby from 0", "incrby to 0", "scard large"]);
+    assert!(matches!(replies[..], [Reply::Int(from), Reply::Int(to), Reply::Int(2_000)] if to > 0 && from == -to));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grid_grows_to_four_peers_and_shrinks_under_load() {
+    grow_and_shrink(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: twelve peers"]
+async fn a_grid_grows_to_twelve_peers_and_shrinks_under_load() {
+    grow_and_shrink(12).await;
+}

@@ -16,7 +16,7 @@ use keystead_wire as wire;
 use keystead_wire::report::{Broadcast, CancelReport, PartitionAnswer, Scatter, ScatterAnswer, ScatterEvent};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use v1::tasks_client::TasksClient;
 
@@ -128,10 +128,11 @@ impl Client {
         let mut tasks = self.shared.peers.tasks(&peer).await?;
         let opened = tasks.broadcast(wire::broadcast_to_wire(request)).await;
         let mut stream = opened.map_err(|status| self.lost(&peer, failed(status)))?.into_inner();
-        let mut of = None;
+        let (mut of, mut named) = (None, BTreeSet::new());
         while let Some(message) = stream.message().await.map_err(|status| self.lost(&peer, failed(status)))? {
             let mut answer = wire::partition_answer_from_wire(message)?;
             of = Some(answer.of);
+            named.insert(answer.partition);
             if let Some(progress) = progress {
                 progress(Progress { done: answer.done, of: answer.of });
             }
@@ -144,7 +145,11 @@ impl Client {
             }
         }
         match of {
-            Some(of) if answers.len() >= of as usize => Ok(()),
+            Some(of) if named.len() >= of as usize => {
+                // The others have been split or merged since an earlier attempt.
+                answers.retain(|id, answer| named.contains(id) || answer.outcome.is_ok());
+                Ok(())
+            }
             _ => {
                 Err(Error::new(Code::PeerUnreachable, "the peer closed the stream before all partitions had responded")
                     .at(&*peer))

@@ -111,8 +111,9 @@ impl Copier {
             let changes = self.rows.changes(0)?;
             let bytes = changes.iter().map(size_of).sum();
             let is_close = bytes < CLOSE_BYTES;
-            if !is_close {
-                self.state.adapt_brake(bytes > before - before / 4);
+            // In between, the brake stays as it is.
+            if !is_close || bytes < CLOSE_BYTES / 4 {
+                self.state.adapt_brake(!is_close && bytes > before - before / 4);
             }
             self.send(&mut numbers, &changes, end).await?;
             if end.is_some() {

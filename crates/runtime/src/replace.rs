@@ -79,7 +79,7 @@ fn switch(
             .unwrap_or_else(|| Error::new(Code::ConditionFailed, "the new pipeline was paused")));
     }
     let (ids, checkpoints) = (present.row.ids.clone(), old.and_then(|old| old.checkpoints.clone()));
-    let row = PipelineRow { launch: standby.launch, ids, checkpoints, ..wanted.clone() };
+    let row = PipelineRow { launch: standby.launch, ids, checkpoints, shards: present.row.shards, ..wanted.clone() };
     let (mut changes, mut swapped) = ([also(view)?, pipelines::rename(view, present, &row)?].concat(), Vec::new());
     let layouts = [Layout::with_shards(wanted, 1), Layout::with_shards(standby, 1)];
     for (name, other) in

@@ -65,6 +65,7 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
         let send = &send;
         let in_order = |(slots, puts): (SlotRange, Vec<Vec<Numbered>>)| async move {
             let mut open = Vec::from_iter(puts.into_iter().rev().map(|rows| (slots, rows)));
+            let mut begun = begun;
             while let Some((slots, rows)) = open.pop() {
                 match send(Pushed::Put((slots.first, slots.last), begun, rows.clone())).await {
                     Err(error) if error.code == Code::CrossSlot => {
@@ -72,6 +73,9 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
                         if parts.contains_key(&slots) {
                             return Err(error);
                         }
+                        // A new partition does not know which rows another attempt has confirmed meanwhile.
+                        let again = send(Pushed::Begin(home)).await?;
+                        begun = if again[1] == begun[1] { again } else { return Err(error) };
                         open.extend(parts);
                     }
                     sent => drop(sent?),

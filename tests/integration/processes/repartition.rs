@@ -3,13 +3,16 @@
 use super::redis::{ask, cli, connect, fill, start};
 use super::redis_slots::pipeline;
 use crate::common::process::{Peer, keystead, peers};
-use crate::common::until;
-use keystead::Client;
+use crate::common::{TIMEOUT, until};
+use futures::future::join_all;
+use keystead::compute::{Cursor, JobContext};
 use keystead::types::{KeyCodec, ValueCodec, WatchKind};
+use keystead::{Client, Grid, TaskError};
 use keystead_resp::reply::Reply;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 const OPTIONS: &[&str] = &["--partitions", "1", "--redis", "127.0.0.1:0"];
 const KEYS: usize = 8;
@@ -142,6 +145,12 @@ async fn grow_and_shrink(most: usize) {
     assert_eq!(cli(&peers[0], "repartition 3"), "3 partitions; pinned: an operator has set the count\n");
     load.goes_on().await;
 
+    sql(
+        &first,
+        "CREATE OR REPLACE MATERIALIZED VIEW sold AS SELECT item, COUNT(id) AS n, MAX(id) AS m FROM orders GROUP BY item",
+    );
+    load.goes_on().await;
+
     let rounds = load.end();
     watching.await.unwrap();
     for peer in &mut peers[..3] {
@@ -174,4 +183,47 @@ async fn a_grid_grows_to_four_peers_and_shrinks_under_load() {
 #[ignore = "slow: twelve peers"]
 async fn a_grid_grows_to_twelve_peers_and_shrinks_under_load() {
     grow_and_shrink(12).await;
+}
+
+/// Counts its partition's entries, once the key `go` exists.
+async fn count_entries(job: JobContext, (): ()) -> Result<usize, TaskError> {
+    while job.get_stored("numbers", b"go").await?.is_none() {
+        job.check()?;
+        keystead::clock::sleep(Duration::from_millis(10)).await;
+    }
+    let (mut cursor, mut count) = (Cursor::default(), 0);
+    while !cursor.ended() {
+        count += job.page("numbers", &mut cursor, 1_000).await?.len();
+    }
+    Ok(count)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_reads_the_slots_that_it_was_started_in_or_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let builder = Grid::builder().listen("127.0.0.1:0").data(dir.path()).partitions(2);
+    let grid = builder.job("count", count_entries).start().await.unwrap();
+    grid.wait_ready(TIMEOUT).await.unwrap();
+    let client = grid.client();
+    client.create_map("numbers", KeyCodec::Utf8, ValueCodec::I64, 0).await.unwrap();
+    for key in 0..99 {
+        client.increment("numbers", key.to_string(), 1).await.unwrap();
+    }
+    let count_across = async |count| {
+        client.delete("numbers", "go").await.unwrap();
+        // The slots of these keys are in different halves.
+        let jobs = join_all(["a", "b"].map(|key| client.run_job::<(), usize>("count", key, &(), TIMEOUT)));
+        let change = async {
+            let running = async || client.jobs().await.unwrap().iter().filter(|job| !job.state.ended()).count() == 2;
+            until("both jobs", running).await;
+            client.set_partitions(count).await.unwrap();
+            reaches(&client, count).await;
+            client.increment("numbers", "go", 1).await.unwrap();
+        };
+        tokio::join!(jobs, change).0
+    };
+    assert_eq!(count_across(1).await.into_iter().sum::<Result<usize, _>>(), Ok(100));
+    for outcome in count_across(2).await {
+        assert!(outcome.as_ref().is_err_and(|error| error.what.contains("has been split")), "{outcome:?}");
+    }
 }

@@ -350,7 +350,8 @@ impl GridService for Node {
         if let Some(why) = self.directory.lost_quorum().or_else(|| self.directory.trouble()) {
             return Err(why);
         }
-        for (group, replica) in view.held_by(self.id()) {
+        let serves = |group: &GroupId| group.partition().is_none_or(|id| view.is_current(id));
+        for (group, replica) in view.held_by(self.id()).filter(|(group, _)| serves(group)) {
             let Some(hosted) = self.hosting.get(group) else {
                 return Err(format!("replica {replica} of group {group} has not started"));
             };

@@ -9,7 +9,8 @@ use keystead_base::types::{
     TaskPayload,
 };
 use keystead_partition::compute::{JobContext, JobGrid, JobIdentity, JobProgress};
-use keystead_partition::{EntryPosition, MapDirectory, Page, SlotView, View};
+use keystead_partition::operations::jobs::origin;
+use keystead_partition::{EntryPosition, MapDirectory, Page, SlotView, View, rows};
 use keystead_wire::Stamper;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +43,9 @@ pub(crate) struct Attempt {
 pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) {
     let Attempt { group, job, cancellation } = attempt;
     let (id, number, me) = (job.id, job.attempt + 1, jobs.hosting.parts.directory.me());
+    let row = jobs.hosting.get(group).and_then(|hosted| hosted.state.get(&rows::job_row(id)).ok()?);
+    let Some(row) = row else { return };
+    let slots = origin(&row).map_or(jobs.slots(group), |slots| (slots.first, slots.last));
     let begun = jobs.step(group, id, JobStep::Begin { attempt: number, node: me }).await;
     let job = match begun {
         Ok(ReplyBody::Job(job)) if job.state == JobState::Running && job.attempt == number && job.node == Some(me) => {
@@ -57,7 +61,7 @@ pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) {
     let (progress, updates) = watch::channel(JobProgress::default());
     let left = job.deadline_ms.saturating_sub(jobs.router.time().ms());
     let grid = LocalGrid { jobs: jobs.clone(), group, stamper: Stamper::new(&*jobs.hosting.parts.ports.random) };
-    let identity = JobIdentity { id, attempt: number, key: job.key.clone(), slots: jobs.slots(group) };
+    let identity = JobIdentity { id, attempt: number, key: job.key.clone(), slots };
     let context = JobContext::new(identity, Arc::new(grid), cancellation.clone(), progress);
     let running = run(jobs, &job, context, cancellation.clone(), Duration::from_millis(left));
     let reporting = report(jobs, group, &job, updates);
@@ -196,6 +200,11 @@ impl JobGrid for LocalGrid {
         let hosted = self.jobs.hosting.get(self.group).ok_or_else(gone)?;
         if !hosted.state.may_serve() {
             return Err(Error::new(Code::NotLeader, "the partition's replica is being replaced"));
+        }
+        let (first, last) = self.jobs.slots(self.group);
+        if slots.0 < first || last < slots.1 {
+            let what = "the job's partition has been split, so the job cannot read all of it";
+            return Err(Error::new(Code::ConditionFailed, what).remedy("start a job for each of the new partitions"));
         }
         View::new(hosted.state.clone(), self.jobs.hosting.parts.directory.clone()).page(slots, map, after, limit)
     }

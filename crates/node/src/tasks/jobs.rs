@@ -238,7 +238,7 @@ impl Jobs {
 
 /// The job rows of a partition. A read error is logged and yields no rows.
 fn rows_of(hosted: &Hosted) -> Vec<(Bytes, Bytes)> {
-    hosted.state.scan(&rows::job_prefix(), None, rules::MAX_JOBS).unwrap_or_else(|error| {
+    hosted.state.scan(&rows::job_prefix(), None, usize::MAX).unwrap_or_else(|error| {
         tracing::error!(%error, "cannot read the job rows");
         Vec::new()
     })

@@ -171,6 +171,8 @@ async fn run(
         collected.follow_changes(&node.directory.view());
         wanted = collected.to_retry.keys().copied().collect();
     }
+    // A merged partition may have answered for only one of its parents.
+    collected.follow_changes(&node.directory.view());
     collected.failed.append(&mut collected.to_retry);
     if !request.partial
         && let Some((partition, first)) = collected.failed.first_key_value()

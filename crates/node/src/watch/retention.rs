@@ -21,7 +21,12 @@ impl Watching {
         let (now, view) = (Instant::now(), self.directory.view());
         let mut by_node: BTreeMap<NodeId, Vec<(PartitionId, Position)>> = BTreeMap::new();
         let mut renew_at = self.renew_at.lock().unwrap_or_else(PoisonError::into_inner);
-        for partition in partitions {
+        // A watch that is behind in a parent will need the children's first changes.
+        let successors = |id: PartitionId| {
+            let retired = view.range_of(id).filter(|_| view.is_retired(id.group()));
+            retired.into_iter().flat_map(|range| view.ranges_in(range.slots())).map(|(range, _)| range.id).chain([id])
+        };
+        for partition in partitions.flat_map(successors) {
             if renew_at.get(&partition).is_some_and(|at| now < *at) {
                 continue;
             }

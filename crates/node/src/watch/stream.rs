@@ -99,6 +99,8 @@ pub(super) struct Watcher {
     turn: usize,
     /// The generation of partitions for which the pulls were begun.
     generation: u64,
+    /// Whether the consumer may know entries by partitions that the watch has left behind.
+    knows_ancestors: bool,
     last_sent: Option<Instant>,
     /// When the replicas were last told to keep their history.
     retained: Instant,
@@ -126,6 +128,7 @@ impl Watcher {
             events: Vec::new(),
             turn: 0,
             generation: 0,
+            knows_ancestors: true,
             last_sent: None,
             retained: Instant::now(),
             _permit: permit,
@@ -198,6 +201,7 @@ impl Watcher {
         }
         if std::mem::replace(&mut self.generation, view.generation()) != view.generation() {
             self.cancel_pulls();
+            self.watching.retain_history(self.map.id, self.parts.keys().copied());
         }
         let slots = slots_of(&self.followed);
         while let Some((parents, children)) = self.parts.keys().find_map(|parent| {
@@ -205,6 +209,7 @@ impl Watcher {
         }) {
             // A pull that waits would keep its node from being asked for the children.
             self.cancel_pulls();
+            self.knows_ancestors = true;
             self.parts.retain(|id, _| !parents.contains(id));
             self.watching.retain_history(self.map.id, children.keys().copied());
             self.parts.extend(children.into_iter().map(|(id, position)| (id, Part::at(position))));
@@ -235,6 +240,7 @@ impl Watcher {
     /// ancestor of the entry's present one, so all are reset.
     fn reset_all(&mut self, view: &MetaView, floor: u64) {
         self.cancel_pulls();
+        self.knows_ancestors = false;
         let slots = slots_of(&self.followed);
         let reset = |partition| WatchEvent {
             partition,
@@ -334,7 +340,7 @@ impl Watcher {
         }
         // The scan starts at the newest revision, and never before the position already reached.
         part.position = Position::Scan { revision: revision_of(&part.position).max(floor), after: Bytes::new() };
-        if view.is_child(partition) {
+        if view.is_child(partition) && self.knows_ancestors {
             self.reset_all(view, floor);
             return Ok(true);
         }

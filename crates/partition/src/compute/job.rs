@@ -111,7 +111,7 @@ impl JobContext {
         &self.identity.key
     }
 
-    /// Its partition's first and last slot.
+    /// The first and last slot of the partition that it was started in.
     pub fn slots(&self) -> (Slot, Slot) {
         self.identity.slots
     }
@@ -256,7 +256,7 @@ impl JobContext {
     /// writes are visible. The scan is not a snapshot.
     ///
     /// # Errors
-    /// `TaskCancelled` if the job must stop; `NoSuchMap`, `NotLeader`.
+    /// `TaskCancelled` if the job must stop; `NoSuchMap`, `NotLeader`; `ConditionFailed` if the partition has been split.
     pub async fn page(&self, map: &str, cursor: &mut Cursor, limit: usize) -> Result<Entries> {
         self.check()?;
         if cursor.ended {

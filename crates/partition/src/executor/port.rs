@@ -149,14 +149,20 @@ impl Run {
         }
     }
 
-    /// Proposes a pipeline's commit, in one batch with the others that are ready.
-    pub(super) async fn take_commit(&mut self, commit: Commit, waiter: Waiter) -> std::result::Result<(), Ended> {
+    /// Proposes a pipeline's commit, and with `shares` the others that are ready in the same batch.
+    pub(super) async fn take_commit(
+        &mut self,
+        commit: Commit,
+        waiter: Waiter,
+        shares: bool,
+    ) -> std::result::Result<(), Ended> {
         self.time = self.time.tick(self.clock.unix_ms());
         self.view.set_now(self.time.ms());
         let mut turn = Turn::default();
         self.add_commit(&mut turn, commit, waiter);
         // Commits that wait for locks are resumed one by one, and newer ones must not pass them.
-        while turn.bytes < SHARED_BYTES
+        while shares
+            && turn.bytes < SHARED_BYTES
             && !self.transactions.locks.is_due()
             && let Ok((commit, waiter)) = self.commits.try_recv()
         {

@@ -255,7 +255,7 @@ impl Run {
                 }
                 Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
                     committed_last = true;
-                    if let Err(ended) = self.take_commit(commit, waiter).await {
+                    if let Err(ended) = self.take_commit(commit, waiter, true).await {
                         return ended;
                     }
                 }

@@ -8,7 +8,7 @@ use crate::entry::RowWrite;
 use crate::rows;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{JobId, JobInfo, JobState, JobStep, ReplyBody};
+use keystead_base::types::{JobId, JobInfo, JobState, JobStep, ReplyBody, SlotRange};
 
 /// Jobs that a partition keeps, ended ones included.
 pub const MAX_JOBS: usize = 1024;
@@ -27,6 +27,19 @@ const MAX_DELETED_PER_STEP: usize = 64;
 
 /// A row: version (1), then MessagePack of a [`JobInfo`] with field names.
 const VERSION: u8 = 1;
+/// The same with [`origin`] before the MessagePack. Only children of splits and merges have such rows.
+const INHERITED: u8 = 2;
+
+/// The slots of the partition that a job was started in, if that has been split or merged since.
+pub fn origin(row: &[u8]) -> Option<SlotRange> {
+    SlotRange::from_bytes(row.strip_prefix(&[INHERITED])?.first_chunk::<4>()?)
+}
+
+/// A job's row with this origin, unless it has one.
+pub(crate) fn with_origin(row: &Bytes, slots: SlotRange) -> Bytes {
+    let inherited = |body| [&[INHERITED], &slots.to_bytes()[..], body].concat().into();
+    row.strip_prefix(&[VERSION]).map_or(row.clone(), inherited)
+}
 
 /// Encodes a job's row.
 pub fn encode(job: &JobInfo) -> Result<Bytes> {
@@ -41,6 +54,7 @@ pub fn encode(job: &JobInfo) -> Result<Bytes> {
 pub fn decode(row: &[u8]) -> Result<JobInfo> {
     let body = row
         .strip_prefix(&[VERSION])
+        .or_else(|| row.strip_prefix(&[INHERITED])?.get(4..))
         .ok_or_else(|| Error::new(Code::UnknownFormat, format!("a job's row has format version {:?}", row.first())))?;
     keystead_base::types::msgpack::from_slice(body)
         .map_err(|error| Error::new(Code::CorruptRow, format!("a job's row: {error}")))
@@ -80,11 +94,20 @@ pub(crate) fn execute(view: &View, id: JobId, step: &JobStep, now_ms: u64) -> Re
         }
         JobStep::Forget => forget(view, now_ms),
         _ => {
-            let present = view.get(&rows::job_row(id))?.map(|row| decode(&row)).transpose()?;
-            match (step, present) {
+            let row = view.get(&rows::job_row(id))?;
+            match (step, row.as_deref().map(decode).transpose()?) {
                 (JobStep::Start { .. }, None) => start(view, id, step, now_ms),
                 (_, None) => Err(Error::new(Code::NoSuchJob, format!("there is no job {id}"))),
-                (step, Some(job)) => advance(job, step, now_ms),
+                (step, Some(job)) => {
+                    let mut done = advance(job, step, now_ms)?;
+                    if let Some(slots) = row.as_deref().and_then(origin)
+                        && let Some(write) = done.writes.first_mut()
+                        && let Some(value) = write.value()
+                    {
+                        *write = RowWrite::put(write.row.clone(), with_origin(value, slots));
+                    }
+                    Ok(done)
+                }
             }
         }
     }
@@ -151,7 +174,9 @@ fn advance(mut job: JobInfo, step: &JobStep, now_ms: u64) -> Result<Done> {
                 return end(job, JobState::Failed, now_ms, Err(error));
             }
             if *attempt > MAX_ATTEMPTS {
-                let what = format!("job {id} was started {MAX_ATTEMPTS} times, and its peer was lost each time");
+                let what = format!(
+                    "job {id} was started {MAX_ATTEMPTS} times, and its partition lost its leader or was replaced each time"
+                );
                 return end(job, JobState::Failed, now_ms, Err(Error::new(Code::JobGaveUp, what)));
             }
             if job.state == JobState::Queued {

@@ -129,8 +129,8 @@ impl Runtime {
         let cluster = &self.env.cluster;
         let count = cluster.view().shards(row);
         let host = |at: usize| cluster.partition_of(slot_range(PartitionId(requests[at].0), count).into());
-        let no_leader = |shard| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {shard}"));
-        let mut answers: Vec<_> = requests.iter().map(|(shard, _)| Err(no_leader(*shard))).collect();
+        let no_leader = |at| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {}", host(at)));
+        let mut answers: Vec<_> = (0..requests.len()).map(|at| Err(no_leader(at))).collect();
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         loop {
             let mut by_peer: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
@@ -199,7 +199,7 @@ impl Runtime {
         let (row, layout) = find().ok_or_else(|| no_such_pipeline(&query.name))?;
         let (row, layout, budget) = (&row, &layout, &AtomicUsize::new(PAGE_BYTES));
         let answers = query.requests.into_iter().map(|(shard, request)| async move {
-            let at = || format!("partition {shard}");
+            let at = || format!("partition {}", cluster.partition_of(layout.slots(shard)));
             let Some(port) = cluster.shard(layout, shard) else {
                 let leader = cluster.leader(cluster.partition_of(layout.slots(shard))).map(|node| node.to_string());
                 return Err(Error {

@@ -2,6 +2,7 @@
 
 use super::{FILLING_ROW, SEAL_ROW, inherited};
 use crate::executor::redis::{ORPHANS, OWNERS};
+use crate::operations::jobs;
 use crate::rows::{self, PartitionRow};
 use crate::{index, journal};
 use bytes::Bytes;
@@ -42,6 +43,10 @@ pub(super) fn for_child(parent: Part, child: Part, (row, value): &Row) -> Result
     Ok(match slot_of(row) {
         _ if stays(row) => None,
         _ if inherited::is_source(row) => inherit(parent.slots, parent.id.0, row),
+        Some(slot) if rows::parse_job_row(row).is_some() => {
+            let value = value.as_ref().map(|job| jobs::with_origin(job, parent.slots));
+            child.slots.contains(slot).then(|| (row.clone(), value))
+        }
         Some(slot) if parent.slots.contains(slot) => copy_if(slot, row.clone()),
         None if rows::parse_dropped_row(row).is_some() => Some((row.clone(), value.clone())),
         // A pipeline's own rows are partition-wide only where its shard is the whole partition.

@@ -264,7 +264,10 @@ impl Run {
     /// The same between turns, where pipelines can commit.
     pub(super) async fn resume(&mut self, backlog: &mut VecDeque<BoxedJob>) -> std::result::Result<(), Ended> {
         for (commit, waiter) in self.requeue(backlog).into_iter().rev() {
-            self.take_commit(commit, waiter).await?;
+            // The successor of an instance that has gone may have read its rows already.
+            if !waiter.is_closed() {
+                self.take_commit(commit, waiter, false).await?;
+            }
         }
         Ok(())
     }

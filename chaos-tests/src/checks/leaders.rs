@@ -44,6 +44,12 @@ impl LeaderLog {
         newest.into_values().nth(chosen as usize).cloned()
     }
 
+    /// The node that has led this group last.
+    pub fn leader_of(&self, group: u32) -> Option<String> {
+        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map(|(_, node)| node.clone())
+    }
+
     /// The violations so far.
     pub fn violations(&self) -> Vec<Violation> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).violations.clone()

@@ -98,6 +98,9 @@ struct Records {
     open: Rc<RefCell<usize>>,
     /// Partitions that were parked at their leaders when a fault began, each time.
     rested: Rc<RefCell<u64>>,
+    /// The splits and merges that were committed.
+    repartitioned: Rc<RefCell<u64>>,
+    ambush: Rc<RefCell<repartition::Ambush>>,
 }
 
 impl Records {
@@ -141,6 +144,11 @@ impl Insight for GridInsight {
     fn is_moving(&self) -> bool {
         survey::moving(&self.records) > 0
             || survey::facts(&self.records).is_some_and(|view| !view.pending_changes().is_empty())
+    }
+
+    fn orders(&self) -> Vec<(Fault, Duration)> {
+        let strikes = self.records.kind == Kind::Repartition && trace::now() < QUIET_FROM;
+        strikes.then(|| self.records.ambush.borrow_mut().strike(&self.records)).flatten().into_iter().collect()
     }
 
     fn is_amid(&self) -> bool {
@@ -218,7 +226,7 @@ pub fn harsh_moving(seed: u64) -> Vec<Violation> {
 /// Faults while partitions split and merge all the time.
 pub fn repartition(seed: u64) -> Vec<Violation> {
     #[cfg(feature = "faults")]
-    keystead_base::planted::repeat_steps(seed.is_multiple_of(3));
+    keystead_base::planted::repeat_steps(!seed.is_multiple_of(3));
     run(seed, Kind::Repartition)
 }
 

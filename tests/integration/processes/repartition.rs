@@ -204,7 +204,7 @@ async fn a_job_reads_the_slots_that_it_was_started_in_or_fails() {
     let builder = Grid::builder().listen("127.0.0.1:0").data(dir.path()).partitions(2);
     let grid = builder.job("count", count_entries).start().await.unwrap();
     grid.wait_ready(TIMEOUT).await.unwrap();
-    let client = grid.client();
+    let client = grid.client().await.unwrap();
     client.create_map("numbers", KeyCodec::Utf8, ValueCodec::I64, 0).await.unwrap();
     for key in 0..99 {
         client.increment("numbers", key.to_string(), 1).await.unwrap();

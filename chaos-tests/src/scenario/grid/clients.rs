@@ -2,7 +2,6 @@
 
 use super::peer::{KEEP, LISTS};
 use super::shape::Shape;
-use super::survey;
 use super::workload::{self, MAP, Step, Steps};
 use super::{QUIET_FROM, Records, movement};
 pub(super) use crate::actions::number;
@@ -163,7 +162,7 @@ async fn broadcast(client: &Client, mark: u64, partitions: u32, records: &Record
     *records.issued.borrow_mut() += u64::from(partitions);
     let payload = TaskPayload { codec: ValueCodec::Json, data: mark.to_string().into() };
     let answers = client.broadcast("mark", payload, SubmitOptions::default()).await;
-    let (keys, view) = (workload::partition_keys(partitions), survey::facts(records));
+    let keys = workload::partition_keys(partitions);
     let mut is_whole = answers.is_ok();
     let mut marks = records.marks.borrow_mut();
     let mut rest: BTreeSet<&String> = keys.iter().collect();
@@ -175,11 +174,10 @@ async fn broadcast(client: &Client, mark: u64, partitions: u32, records: &Record
             answer.outcome.as_ref().map_err(|error| error.code)
         );
         count_answer(&answer.outcome);
-        let slots = view.as_ref().and_then(|view| view.range_of(answer.partition)).map(|range| range.slots());
-        is_whole &= answer.outcome.is_ok() && slots.is_some();
+        is_whole &= answer.outcome.is_ok();
         match &answer.outcome {
-            Ok(_) => {
-                for key in slots.iter().flat_map(|it| workload::partition_keys_in((it.first, it.last), partitions)) {
+            Ok(marked) => {
+                for key in serde_json::from_slice::<Vec<String>>(&marked.data).unwrap_or_default() {
                     marks.acknowledged(&key, mark);
                     rest.remove(&key);
                 }

@@ -202,14 +202,15 @@ fn append(context: &mut TaskContext<'_>, (mark, how): (u64, u8)) -> Result<u64, 
     }
 }
 
-/// Appends a mark to the list of each of the partition's cells.
-fn mark(context: &mut PartitionContext<'_, '_>, mark: u64, cells: u32) -> Result<(), TaskError> {
-    for key in partition_keys_in(context.slots(), cells) {
+/// Appends a mark to the list of each of the partition's cells; answers their keys.
+fn mark(context: &mut PartitionContext<'_, '_>, mark: u64, cells: u32) -> Result<Vec<String>, TaskError> {
+    let keys = partition_keys_in(context.slots(), cells);
+    for key in &keys {
         let mut list: Vec<u64> = context.get(LISTS, key.as_bytes())?.unwrap_or_default();
         list.push(mark);
         context.put(LISTS, key.as_bytes(), &list)?;
     }
-    Ok(())
+    Ok(keys)
 }
 
 /// Counts the marks in the lists of this many cells.

@@ -1,11 +1,12 @@
 //! Keeps partitions splitting and merging during the faults. After healing, the grid must reach the wanted count.
 
 use super::clients::connect;
-use super::shape::Shape;
-use super::{Records, survey};
+use super::shape::{COPIES, Shape};
+use super::{Records, peer, survey};
 use crate::checks::Violation;
 use crate::dice::Dice;
 use crate::machine::Life;
+use crate::nemesis::{Death, Fault};
 use crate::simulation::Simulation;
 use crate::{tally, trace};
 use keystead::Client;
@@ -39,13 +40,18 @@ pub(super) fn start(
         return;
     }
     let (counts, endpoints, records) = (shape.counts.clone(), endpoints.to_vec(), records.clone());
+    // A drained peer keeps replicas that no other can take, and a change would drop them.
+    let may_wait = !shape.drained().is_empty() && shape.peers <= COPIES;
     simulation.client("splitter", move |life| async move {
         let client = connect(&life, &endpoints).await;
         change_counts(&life, &client, (seed, quiet_from), &counts).await;
         let state = settled(&client, quiet_from + SETTLES_WITHIN).await;
-        let unfinished = state.err().map(|what| Violation { check: "repartitioning ends", what });
+        let unfinished = state.err().filter(|state| !(may_wait && state.contains("too few peers")));
+        let unfinished = unfinished.map(|what| Violation { check: "repartitioning ends", what });
         records.violations.borrow_mut().extend(unfinished);
-        tally::operations("splits and merges", committed(&records) as usize);
+        let committed = survey::facts(&records).map_or(0, |view| view.generation());
+        *records.repartitioned.borrow_mut() = committed;
+        tally::operations("splits and merges", committed as usize);
     });
 }
 
@@ -75,7 +81,32 @@ async fn settled(client: &Client, until: Duration) -> Result<(), String> {
     }
 }
 
-/// The splits and merges that have been committed.
-pub(super) fn committed(records: &Records) -> u64 {
-    survey::facts(records).map_or(0, |view| view.generation())
+/// Strikes the leader of a parent while a change takes long, which the planned faults rarely do.
+#[derive(Default)]
+pub(super) struct Ambush {
+    /// The newest change, and when it is struck.
+    next: Option<(u64, Option<Duration>)>,
+    strikes: usize,
+}
+
+impl Ambush {
+    const MOST: usize = 4;
+
+    pub(super) fn strike(&mut self, records: &Records) -> Option<(Fault, Duration)> {
+        let view = survey::facts(records).filter(|_| self.strikes < Ambush::MOST)?;
+        let change = view.pending_changes().last()?;
+        let dice = |name| Dice::new(change.number ^ change.at_ms, name);
+        let (_, due) =
+            self.next.insert(self.next.filter(|(number, _)| *number == change.number).unwrap_or_else(|| {
+                (change.number, Some(trace::now() + Duration::from_millis(dice("when").between(150, 900))))
+            }));
+        due.take_if(|due| *due <= trace::now())?;
+        let mut dice = dice("how");
+        let leader = peer::index_of(&records.leaders.leader_of(dice.pick(&change.parents).id.group().0)?);
+        self.strikes += 1;
+        Some(match dice.below(3) {
+            0 => (Fault::Partition { side: vec![leader], clients: true }, Duration::from_millis(1_800)),
+            _ => (Fault::Crash(leader, Death::Kill), Duration::from_millis(dice.between(20, 400))),
+        })
+    }
 }

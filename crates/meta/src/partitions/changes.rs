@@ -87,7 +87,26 @@ impl MetaView {
                 Error::new(Code::ConditionFailed, "rebalancing is paused").remedy("run `keystead rebalance resume`"),
             );
         }
-        check_shards(self, self.partition_table()?.wanted).and(check_no_restore(self)).err()
+        let checked = check_shards(self, self.partition_table()?.wanted).and(check_no_restore(self));
+        checked.and(self.check_takers(|_| true)).err()
+    }
+
+    /// A change never lowers the number of replicas, so it needs as many peers.
+    ///
+    /// # Errors
+    /// `ConditionFailed` if they are too few.
+    pub fn check_takers(&self, is_alive: impl Fn(NodeId) -> bool) -> Result<()> {
+        let members = self.members.values().map(|member| &member.row);
+        let takers =
+            members.filter(|it| it.intent == MemberIntent::Active && it.weight > 0 && is_alive(it.node)).count();
+        let parents = self.partition_table().into_iter().flat_map(due).flat_map(|(parents, _)| parents);
+        let copies = parents.filter_map(|it| self.placement_of(it.id.group())).map(|row| row.replicas.len()).min();
+        let copies = copies.unwrap_or(0).min(self.grid.as_ref().map_or(0, |grid| grid.row.replicas));
+        if takers >= copies {
+            return Ok(());
+        }
+        let what = format!("too few peers take data for the {copies} replicas of each new partition");
+        Err(Error::new(Code::ConditionFailed, what).remedy("start or add a peer, or undo a drain"))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reports the number of partitions, and the progress of splits and merges.
 
 use super::status::Status;
+use crate::cluster::directory::Directory;
 use keystead_meta::MetaView;
 use keystead_meta::partitions::{Change, Range};
 use keystead_wire::report::{PartitionChange, Partitioning};
@@ -9,7 +10,7 @@ impl Status {
     /// Asks the other members only while a change is in progress.
     pub(crate) async fn partitioning(&self) -> Partitioning {
         let view = self.directory.view();
-        let mut state = without_progress(&view);
+        let mut state = without_progress(&view, &self.directory);
         if !state.changes.is_empty() {
             let reports = self.gather().await;
             let groups = || reports.values().flat_map(|report| &report.groups);
@@ -26,7 +27,7 @@ impl Status {
     }
 }
 
-pub(super) fn without_progress(view: &MetaView) -> Partitioning {
+pub(super) fn without_progress(view: &MetaView, directory: &Directory) -> Partitioning {
     let mut state = Partitioning::default();
     (state.count, state.wanted) = (view.partitions(), view.partitions());
     state.reason = "the grid was created with this count".to_owned();
@@ -44,7 +45,8 @@ pub(super) fn without_progress(view: &MetaView) -> Partitioning {
         state.reason.clone_from(&table.reason);
     }
     if !state.is_settled() {
-        state.obstacle = view.repartition_obstacle().map(|error| format!("{}; {}", error.what, error.remedy));
+        let obstacle = view.repartition_obstacle().or(view.check_takers(|node| directory.is_alive(node)).err());
+        state.obstacle = obstacle.map(|error| format!("{}; {}", error.what, error.remedy));
         state.failure.clone_from(&table.failure);
     }
     state

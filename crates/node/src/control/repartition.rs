@@ -12,6 +12,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::flow::Backoff;
+use keystead_base::planted::repeated_step;
 use keystead_base::types::{GroupId, NodeId};
 use keystead_meta::partitions::{self, Change, Demand, Proposal, Range};
 use keystead_meta::{Liveness, MemberIntent, MetaView};
@@ -30,6 +31,9 @@ const MEASURE_EVERY: Duration = Duration::from_secs(5);
 const LOWER_AFTER: Duration = Duration::from_secs(600);
 /// The pauses after abandoned changes, each of which may have copied much.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
+
+/// The delay that the simulator asks for, so that a sealed partition can have another leader.
+const LATE_COMMIT: Duration = Duration::from_millis(1_200);
 
 /// The changes that this peer has ended since its start, for metrics.
 #[derive(Debug, Default)]
@@ -180,6 +184,9 @@ impl Repartitioner {
         let sealed = coordinate(&*courier, &plan).await?;
         let ends = (Vec::from_iter(sealed.iter().map(|it| it.revision)), sealed.iter().map(|it| it.bytes).sum());
         failpoint::reach("repartition-before-commit");
+        if repeated_step() {
+            clock::sleep(LATE_COMMIT).await;
+        }
         let now_ms = self.status.router.time().ms();
         self.meta_store.change(|view| Ok(((), partitions::commit(view, change.number, ends.clone(), now_ms)?))).await?;
         failpoint::reach("repartition-after-commit");

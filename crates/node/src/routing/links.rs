@@ -53,14 +53,22 @@ impl Courier for RouterLinks {
             let router = router.ok_or_else(stopping)?;
             content_of(router.execute_in(partition.group(), request, None, 0, Instant::now() + within).await)
         };
-        if repeated_step() {
+        // Some originals are late instead, so that faults meet each phase of a change.
+        let is_repeated = repeated_step();
+        let is_late = is_repeated && router.as_ref().is_some_and(|router| router.time().ms().is_multiple_of(3));
+        if is_repeated && !is_late {
             let (router, copy) = (self.router.clone(), request.clone());
             clock::spawn(async move {
                 clock::sleep(REPEATED_AFTER).await;
                 send(router.upgrade(), copy).await
             });
         }
-        Box::pin(async move { send(router, request).await })
+        Box::pin(async move {
+            if is_late {
+                clock::sleep(REPEATED_AFTER).await;
+            }
+            send(router, request).await
+        })
     }
 }
 

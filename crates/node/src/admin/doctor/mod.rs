@@ -195,7 +195,7 @@ impl Doctor {
             failed_pipelines: failed_pipelines(&view),
             halted_followers: halted_followers(&view),
             coarse_maps: coarse_maps(&view),
-            partitioning: super::partitioning::without_progress(&view),
+            partitioning: super::partitioning::without_progress(&view, &self.directory),
         };
         checkup(&observations)
     }

@@ -98,8 +98,6 @@ struct Records {
     open: Rc<RefCell<usize>>,
     /// Partitions that were parked at their leaders when a fault began, each time.
     rested: Rc<RefCell<u64>>,
-    /// The splits and merges that were committed.
-    repartitioned: Rc<RefCell<u64>>,
     ambush: Rc<RefCell<repartition::Ambush>>,
 }
 

@@ -119,7 +119,7 @@ async fn grow_and_shrink(most: usize) {
     );
     fill(&mut connect(&peers[0]), "large", 2_000);
     let (client, load) = (Client::connect(vec![first.clone()], Default::default()).await.unwrap(), load(&peers[0]));
-    let watching = tokio::spawn(count_and_watch(client.clone(), load.stop.clone()));
+    let watching = keystead::clock::spawn(count_and_watch(client.clone(), load.stop.clone()));
     load.goes_on().await;
 
     start(&mut peers[1..3]).await;

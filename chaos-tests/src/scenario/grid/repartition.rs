@@ -2,6 +2,7 @@
 
 use super::clients::connect;
 use super::shape::{COPIES, Shape};
+use super::variants::Kind;
 use super::{Records, peer, survey};
 use crate::checks::Violation;
 use crate::dice::Dice;
@@ -45,13 +46,21 @@ pub(super) fn start(
     simulation.client("splitter", move |life| async move {
         let client = connect(&life, &endpoints).await;
         change_counts(&life, &client, (seed, quiet_from), &counts).await;
-        let state = settled(&client, quiet_from + SETTLES_WITHIN).await;
+        let (until, committed) =
+            (quiet_from + SETTLES_WITHIN, || survey::facts(&records).map_or(0, |it| it.generation()));
+        let mut state = settled(&client, until).await;
+        // The faults may have prevented every change so far.
+        for count in counts.iter().cycle() {
+            if records.kind != Kind::Repartition || committed() > 0 || state.is_err() {
+                break;
+            }
+            drop(client.set_partitions(*count).await);
+            sleep(POLL_INTERVAL).await;
+            state = if trace::now() < until { settled(&client, until).await } else { Err("no change".to_owned()) };
+        }
         let unfinished = state.err().filter(|state| !(may_wait && state.contains("too few peers")));
-        let unfinished = unfinished.map(|what| Violation { check: "repartitioning ends", what });
-        records.violations.borrow_mut().extend(unfinished);
-        let committed = survey::facts(&records).map_or(0, |view| view.generation());
-        *records.repartitioned.borrow_mut() = committed;
-        tally::operations("splits and merges", committed as usize);
+        records.violations.borrow_mut().extend(unfinished.map(|what| Violation { check: "repartitioning ends", what }));
+        tally::operations("splits and merges", committed() as usize);
     });
 }
 

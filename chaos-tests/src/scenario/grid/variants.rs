@@ -148,7 +148,6 @@ impl Kind {
             Kind::Idle => ("partitions that rested when something broke", *records.rested.borrow(), PARKED),
             #[cfg(feature = "faults")]
             Kind::LateProposals => ("proposals lost", keystead::planted::proposals_lost(), LOST),
-            Kind::Repartition => ("splits and merges", *records.repartitioned.borrow(), 1),
             Kind::Elastic => return elastic::too_little(records),
             _ => return None,
         };

@@ -194,7 +194,7 @@ impl Watcher {
             sleep(Duration::from_millis(self.dice.below(self.slow_ms))).await;
         }
         let message = self.watch.next().await?;
-        self.partitions = message.token.positions.iter().map(|(id, _)| *id).collect();
+        self.partitions = message.token.positions.keys().copied().collect();
         Ok(message)
     }
 

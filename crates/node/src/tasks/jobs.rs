@@ -102,7 +102,7 @@ impl Jobs {
     }
 
     fn poll_group(&self, group: GroupId, hosted: &Arc<Hosted>) {
-        if hosted.executor.port().is_none() {
+        if !self.leads(group) {
             let running = self.running();
             running.values().filter(|job| job.group == group).for_each(|job| job.cancellation.cancel());
             return;
@@ -232,7 +232,9 @@ impl Jobs {
 
     /// Whether this peer leads a group that serves.
     pub(crate) fn leads(&self, group: GroupId) -> bool {
-        self.hosting.get(group).is_some_and(|hosted| hosted.executor.port().is_some())
+        // A deposed leader may not have seen the seal.
+        !self.hosting.parts.directory.view().is_retired(group)
+            && self.hosting.get(group).is_some_and(|hosted| hosted.executor.port().is_some())
     }
 }
 

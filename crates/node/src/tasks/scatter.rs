@@ -22,6 +22,7 @@ use keystead_meta::MetaView;
 use keystead_net::peer::Lane;
 use keystead_partition::compute::{Reduced, ResultMap};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -105,14 +106,15 @@ struct Collected {
 impl Collected {
     /// Replaces the retired partitions among those to retry by the ones that have their slots now.
     fn follow_changes(&mut self, view: &MetaView) {
-        let retired = self.to_retry.extract_if(.., |partition, _| view.is_retired(partition.group()));
-        self.later.extend(retired.filter_map(|(partition, _)| self.slots.remove(&partition)));
+        let retired = self.to_retry.keys().filter(|partition| view.is_retired(partition.group()));
+        self.later.extend(retired.filter_map(|partition| self.slots.remove(partition)));
+        self.to_retry.retain(|partition, _| !view.is_retired(partition.group()));
         for (range, slots) in std::mem::take(&mut self.later).into_iter().flat_map(|slots| view.ranges_in(slots)) {
-            if self.to_retry.contains_key(&range.id) {
-                self.later.push(slots);
-            } else {
-                self.to_retry.insert(range.id, Error::new(Code::NotReady, "it has just been split or merged"));
+            if let Entry::Vacant(free) = self.to_retry.entry(range.id) {
+                free.insert(Error::new(Code::NotReady, "it has just been split or merged"));
                 self.slots.insert(range.id, slots);
+            } else {
+                self.later.push(slots);
             }
         }
         self.of = self.done + (self.failed.len() + self.to_retry.len() + self.later.len()) as u32;

@@ -237,6 +237,14 @@ mod tests {
         TaskPayload { codec: ValueCodec::Json, data: Bytes::from_static(b"1") }
     }
 
+    #[test]
+    fn an_inherited_row_keeps_its_first_origin() {
+        let (plain, slots) = (encode(&queued()).expect("encodes"), SlotRange::new(1, 0x0203));
+        let inherited = with_origin(&with_origin(&plain, slots), SlotRange::ALL);
+        assert_eq!(inherited, [&[2, 0, 1, 2, 3], &plain[1..]].concat());
+        assert_eq!((origin(&plain), origin(&inherited), decode(&inherited)), (None, Some(slots), Ok(queued())));
+    }
+
     fn queued() -> JobInfo {
         JobInfo {
             id: JobId::new(Slot(7), 1 << 16),

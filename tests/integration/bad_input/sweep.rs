@@ -28,6 +28,7 @@ const COMMANDS: &[&[&str]] = &[
     &["watch", "--count", "0"],
     &["members"],
     &["partitions"],
+    &["repartition"],
     &["remove"],
     &["drain"],
     &["rebalance", "status"],

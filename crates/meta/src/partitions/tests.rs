@@ -87,7 +87,7 @@ fn a_count_that_cannot_be_reached_is_refused() {
     let view = grid(3, 12).view();
     for (count, words) in [(0, "1 to"), (8, "neither a multiple"), (12 * 17, "factor of at most 16")] {
         let error = set_count(&view, Some(count)).expect_err("refused");
-        assert!(error.code == Code::InvalidRequest && error.what.contains(words), "{error}");
+        assert!(error.code == Code::InvalidRequest && error.to_string().contains(words), "{error}");
     }
     let with_older_members = Rows::founded_with(3, 12, 3).view();
     assert_eq!(set_count(&with_older_members, Some(6)).map_err(|error| error.code), Err(Code::ProtocolMismatch));
@@ -139,6 +139,7 @@ fn the_row_has_these_bytes() {
     commit_next(&mut rows).expect("a split");
     begin_next(&mut rows).expect("another");
     let golden = concat!(
+        "\x01",
         r#"{"generation":1,"ranges":[[2,0,4],[3,1,4],[1,1,2]],"next_id":6,"wanted":4,"is_automatic":false,"#,
         r#""reason":"an operator has set the count","#,
         r#""pending":[{"number":6,"parents":[[1,1,2]],"children":[[4,2,4],[5,3,4]],"at_ms":0,"bytes":0}],"#,

@@ -50,6 +50,13 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
                 peer.ask(&Ask::Arm(planned.point.to_owned(), actions.clone())).await?;
             }
             wait(grid, load, planned, &Vec::from_iter(0..=GUEST)).await;
+            // Another peer may come to the point meanwhile. It must have ended before the dead ones are started again.
+            for peer in &mut grid.peers {
+                if !peer.has_ended() {
+                    drop(peer.ask(&Ask::Disarm(planned.point.to_owned())).await);
+                }
+            }
+            clock::sleep(Duration::from_secs(1)).await;
             return Ok(());
         }
         How::Start | How::Absence => {

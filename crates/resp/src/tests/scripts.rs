@@ -60,17 +60,3 @@ fn each_script_has_all_of_its_memory() {
     }
     assert_eq!(client.text("get k"), "$1 3");
 }
-
-/// `SCRIPT=moveToActive.lua cargo test -p keystead-resp --lib time_of_a_script -- --ignored --nocapture`. The file's
-/// first line has the arguments after the script.
-#[test]
-#[ignore = "a measurement"]
-#[expect(clippy::disallowed_methods, reason = "it measures real time")]
-fn time_of_a_script() {
-    let text = std::fs::read_to_string(std::env::var("SCRIPT").unwrap()).unwrap();
-    let (arguments, source) = text.split_once('\n').unwrap();
-    let (mut client, began) = (Client::new(), std::time::Instant::now());
-    let args = [vec!["eval".into(), source.to_owned().into()], words(arguments)].concat();
-    let replies: Vec<Reply> = (0..1000).map(|_| client.call(args.clone())).collect();
-    println!("{:?} for each of {:?}", began.elapsed() / 1000, replies.last());
-}

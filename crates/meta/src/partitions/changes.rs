@@ -91,18 +91,21 @@ impl MetaView {
         checked.and(self.check_takers(|_| true)).err()
     }
 
+    /// The number of members that take data, among those that count.
+    pub fn takers(&self, counts: impl Fn(NodeId) -> bool) -> u32 {
+        let members = self.members.values().map(|member| &member.row);
+        members.filter(|it| it.intent == MemberIntent::Active && it.weight > 0 && counts(it.node)).count() as u32
+    }
+
     /// A change never lowers the number of replicas, so it needs as many peers.
     ///
     /// # Errors
     /// `ConditionFailed` if they are too few.
     pub fn check_takers(&self, is_alive: impl Fn(NodeId) -> bool) -> Result<()> {
-        let members = self.members.values().map(|member| &member.row);
-        let takers =
-            members.filter(|it| it.intent == MemberIntent::Active && it.weight > 0 && is_alive(it.node)).count();
         let parents = self.partition_table().into_iter().flat_map(due).flat_map(|(parents, _)| parents);
         let copies = parents.filter_map(|it| self.placement_of(it.id.group())).map(|row| row.replicas.len()).min();
         let copies = copies.unwrap_or(0).min(self.grid.as_ref().map_or(0, |grid| grid.row.replicas));
-        if takers >= copies {
+        if self.takers(is_alive) as usize >= copies {
             return Ok(());
         }
         let what = format!("too few peers take data for the {copies} replicas of each new partition");

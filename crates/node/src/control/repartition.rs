@@ -13,9 +13,9 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::flow::Backoff;
 use keystead_base::planted::repeated_step;
-use keystead_base::types::{GroupId, NodeId};
+use keystead_base::types::GroupId;
 use keystead_meta::partitions::{self, Change, Demand, Proposal, Range};
-use keystead_meta::{Liveness, MemberIntent, MetaView};
+use keystead_meta::{Liveness, MetaView};
 use keystead_partition::MapDirectory;
 use keystead_repartition::{Part, Plan, coordinate};
 use std::collections::BTreeSet;
@@ -70,12 +70,6 @@ impl Leading {
 
 fn ids(ranges: &[Range]) -> Vec<u32> {
     ranges.iter().map(|range| range.id.0).collect()
-}
-
-/// The number of members that take data.
-pub(crate) fn takers(view: &MetaView, gone: &BTreeSet<NodeId>) -> u32 {
-    let members = view.members.values().map(|member| &member.row);
-    members.filter(|it| it.intent == MemberIntent::Active && it.weight > 0 && !gone.contains(&it.node)).count() as u32
 }
 
 /// The automatic count for this many peers and the present data.
@@ -151,7 +145,7 @@ impl Repartitioner {
     /// Returns whether it has changed the wanted count.
     async fn choose_count(&self, view: &MetaView, liveness: &Liveness, leading: &mut Leading) -> Result<bool> {
         let Some(table) = view.partition_table().filter(|table| table.is_automatic) else { return Ok(false) };
-        let peers = takers(view, &liveness.gone);
+        let peers = view.takers(|node| !liveness.gone.contains(&node));
         if leading.measured.is_some_and(|(at, known)| at.elapsed() < MEASURE_EVERY && known == peers) {
             return Ok(false);
         }

@@ -271,7 +271,7 @@ impl GridService for Node {
         tracing::info!(?count, "the number of partitions was set");
         // An operator does not wait for the delay before a lower automatic count.
         let view = self.directory.view();
-        let peers = repartition::takers(&view, &Default::default());
+        let peers = view.takers(|_| true);
         if let Some(proposal) = repartition::proposal(&self.status, &view, peers).await? {
             let plan = |view: &meta::MetaView| Ok(((), meta::partitions::adopt(view, &proposal)?));
             self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))?;

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// An older head that takes longer, for example because its client reads slowly, is overtaken.
+/// A head that takes longer, for example because its client reads slowly, is overtaken.
 const YIELD_FOR: Duration = Duration::from_millis(250);
 /// The value of `Standing::tried` for a connection that has left its queue.
 const GONE: u64 = u64::MAX;
@@ -83,7 +83,23 @@ impl Turns {
     }
 }
 
+/// Runs work that keeps a connection from watching its keys. If that takes long, it leaves its queue.
+pub(super) async fn away<T>(turn: &mut Option<Turn>, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    if turn.is_some() {
+        if let Ok(done) = clock::timeout(YIELD_FOR, &mut work).await {
+            return done;
+        }
+        *turn = None;
+    }
+    work.await
+}
+
 impl Turn {
+    pub(super) fn is_head(&self) -> bool {
+        self.waiter.borrow().is_head
+    }
+
     /// Called after an attempt that found nothing. Waits until the connection is the head of its queue, a key is written
     /// or a younger head requests a retry, and the older heads have retried.
     pub(super) async fn next(&mut self, written: impl Future) {

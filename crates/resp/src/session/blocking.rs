@@ -98,6 +98,8 @@ impl<H: Host> Session<H> {
                 };
             if let Some(reply) = self.unblocked().or((!has_changed).then_some(Ok(Reply::NilArray))) {
                 break reply;
+            } else if self.host.is_behind_others() {
+                continue;
             }
             self.granted = None;
             match self.attempt(spec, &target, &retry).await {

@@ -103,6 +103,12 @@ pub trait Host: Send {
         async { false }
     }
 
+    /// Whether the last wait ended only for messages, and it is another connection's turn to try its command.
+    #[doc(hidden)]
+    fn is_behind_others(&self) -> bool {
+        false
+    }
+
     /// Selects the wait queue of this consumer group or key type, until [`Host::stop_waiting`].
     #[doc(hidden)]
     fn wait_in_group(&mut self, _group: &Bytes) {}

@@ -3,6 +3,7 @@
 use super::{Connection, KEPT_BUFFER_BYTES};
 use crate::redis::dispatch::{lock, request, unexpected};
 use crate::redis::peers::Wait;
+use crate::redis::turns::away;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -26,10 +27,34 @@ const QUICK_SIZES: Duration = Duration::from_millis(250);
 
 impl Connection {
     async fn run(&mut self, units: Vec<Unit>, in_order: bool) -> Vec<Answer> {
-        let answers =
-            if self.is_broken { None } else { self.server.execute(&self.round, self.database, units, in_order).await };
+        let execute = self.server.execute(&self.round, self.database, units, in_order);
+        let answers = if self.is_broken { None } else { away(&mut self.turn, execute).await };
         self.is_broken = answers.is_none();
         answers.unwrap_or_default()
+    }
+
+    async fn write(&mut self, out: &mut Vec<u8>) {
+        let (mut rest, mut is_flushed) = (&out[..], out.is_empty());
+        while !is_flushed && !self.is_broken {
+            // TLS keeps what the socket did not take, until it is flushed.
+            let writer = &mut self.writer;
+            let write = async move {
+                if rest.is_empty() { writer.flush().await.map(|()| 0) } else { writer.write(rest).await }
+            };
+            // Many clients write a whole pipeline before they read, so reading must go on.
+            tokio::select! {
+                biased;
+                written = write => match written {
+                    Ok(count @ 1..) => rest = &rest[count..],
+                    Ok(0) if rest.is_empty() => is_flushed = true,
+                    _ => self.is_broken = true,
+                },
+                () = self.input.read(), if self.input.may_read_ahead() => {}
+                () = async { clock::sleep(SLOW_CLIENT).await } => self.is_broken = true,
+            }
+        }
+        out.clear();
+        out.shrink_to(KEPT_BUFFER_BYTES);
     }
 
     /// As [`Host::wait`], for the keys and the revision of each of several slots.
@@ -63,14 +88,20 @@ impl Connection {
                 input.read().await;
             }
         };
+        let mut has_only_messages = false;
         let has_changed = tokio::select! {
             biased;
             () = closed => None,
             () = clock::sleep(Duration::from_millis(left_ms)) => Some(false),
             () = Box::pin(changed) => Some(true),
-            () = self.inbox.arrived.notified() => Some(true),
+            () = self.inbox.arrived.notified() => {
+                has_only_messages = true;
+                Some(true)
+            }
             () = Box::pin(self.login.revoked(role)) => Some(true),
         };
+        // A head always tries, since a stream of messages would keep it from ever hearing of a write.
+        self.is_behind_others = has_only_messages && self.turn.as_ref().is_some_and(|turn| !turn.is_head());
         self.is_broken |= has_changed.is_none();
         has_changed == Some(true)
     }
@@ -192,27 +223,9 @@ impl Host for Connection {
     }
 
     async fn send(&mut self, out: &mut Vec<u8>) -> bool {
-        let (mut rest, mut is_flushed) = (&out[..], out.is_empty());
-        while !is_flushed && !self.is_broken {
-            // TLS keeps what the socket did not take, until it is flushed.
-            let writer = &mut self.writer;
-            let write = async move {
-                if rest.is_empty() { writer.flush().await.map(|()| 0) } else { writer.write(rest).await }
-            };
-            // Many clients write a whole pipeline before they read, so reading must go on.
-            tokio::select! {
-                biased;
-                written = write => match written {
-                    Ok(count @ 1..) => rest = &rest[count..],
-                    Ok(0) if rest.is_empty() => is_flushed = true,
-                    _ => self.is_broken = true,
-                },
-                () = self.input.read(), if self.input.may_read_ahead() => {}
-                () = async { clock::sleep(SLOW_CLIENT).await } => self.is_broken = true,
-            }
-        }
-        out.clear();
-        out.shrink_to(KEPT_BUFFER_BYTES);
+        let mut turn = self.turn.take();
+        away(&mut turn, self.write(out)).await;
+        self.turn = turn;
         !self.is_broken
     }
 
@@ -247,6 +260,10 @@ impl Host for Connection {
         };
         let slots = Vec::from_iter(keys.chunk_by(|a, b| slot_of(&a.0) == slot_of(&b.0)).map(of_slot));
         self.wait_in_slots(&slots, deadline_ms, queues, role).await
+    }
+
+    fn is_behind_others(&self) -> bool {
+        self.is_behind_others
     }
 
     fn wait_in_group(&mut self, group: &Bytes) {

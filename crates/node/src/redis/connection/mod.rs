@@ -100,6 +100,8 @@ struct Connection {
     turn: Option<super::turns::Turn>,
     /// Selects its wait queue: the consumer group of `XREADGROUP`, or `zset` for a pop from a sorted set.
     group: Option<bytes::Bytes>,
+    /// Its last wait ended for messages, while others were ahead of it in its queue.
+    is_behind_others: bool,
     /// Replies were lost, so nothing more may be sent.
     is_broken: bool,
 }
@@ -151,6 +153,7 @@ pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: Cancell
             database: 0,
             turn: None,
             group: None,
+            is_behind_others: false,
             is_broken: false,
         };
         let session = Session::new(host, from, inbox);

@@ -112,16 +112,18 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::IgnoreExpiredHold, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::CheckThroughLock, scenario: "transactions", checks: TORN, quick: false },
     Mutant { bug: Bug::CommitUnsealed, scenario: "repartition", checks: LOST, quick: false },
-    Mutant { bug: Bug::ReadSealed, scenario: "repartition", checks: &["linearizability"], quick: false },
+    Mutant { bug: Bug::ReadSealed, scenario: "sealed-parent-reads", checks: &["finding"], quick: false },
     Mutant { bug: Bug::OpenUndecided, scenario: "repartition", checks: LOST, quick: false },
-    Mutant { bug: Bug::UnsealStaleView, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::UnsealStaleView, scenario: "stale-leader-of-a-parent", checks: &["finding"], quick: false },
     Mutant { bug: Bug::SealInMemory, scenario: "repartition", checks: LOST, quick: false },
-    Mutant { bug: Bug::ResumeCopy, scenario: "repartition", checks: LOST, quick: false },
-    Mutant { bug: Bug::LatePiece, scenario: "repartition", checks: LOST, quick: false },
+    Mutant { bug: Bug::ResumeCopy, scenario: "copier-dies", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::LatePiece, scenario: "late-piece", checks: &["finding"], quick: false },
     Mutant { bug: Bug::DropSessions, scenario: "repartition", checks: TWICE, quick: false },
     Mutant { bug: Bug::RevisionOfOneParent, scenario: "repartition", checks: WATCH, quick: false },
     Mutant { bug: Bug::WatchSkipsParent, scenario: "repartition", checks: WATCH, quick: false },
     Mutant { bug: Bug::StepLostInSharedEntry, scenario: "pipelines", checks: LEDGER, quick: false },
+    Mutant { bug: Bug::SlowTaskUnlocked, scenario: "grid", checks: TWICE, quick: false },
+    Mutant { bug: Bug::RestartCancelled, scenario: "cancelled-pipeline", checks: &["finding"], quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -112,7 +112,7 @@ impl GridBuilder {
         self
     }
 
-    /// Partitions of a new grid. An existing grid keeps its count; the peer logs a warning if that differs.
+    /// Pins the partitions of a new grid, which otherwise chooses their number. An existing grid keeps its count; the peer logs a warning if that differs.
     #[must_use]
     pub fn partitions(mut self, partitions: u32) -> Self {
         self.config.partitions = partitions;

@@ -98,11 +98,15 @@ pub enum Bug {
     WatchSkipsParent,
     /// Of the steps that share a log entry, only the last is written.
     StepLostInSharedEntry,
+    /// A slow task runs on beside its partition without a lock on its slot.
+    SlowTaskUnlocked,
+    /// A leader with stale metadata starts a cancelled pipeline on its deleted rows.
+    RestartCancelled,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 45] = [
+    pub const ALL: [Bug; 47] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -148,6 +152,8 @@ impl Bug {
         Bug::RevisionOfOneParent,
         Bug::WatchSkipsParent,
         Bug::StepLostInSharedEntry,
+        Bug::SlowTaskUnlocked,
+        Bug::RestartCancelled,
     ];
 
     /// Its name on the command line.
@@ -198,6 +204,8 @@ impl Bug {
             Bug::RevisionOfOneParent => "revision-of-one-parent",
             Bug::WatchSkipsParent => "watch-skips-parent",
             Bug::StepLostInSharedEntry => "step-lost-in-shared-entry",
+            Bug::SlowTaskUnlocked => "slow-task-unlocked",
+            Bug::RestartCancelled => "restart-cancelled",
         }
     }
 
@@ -239,22 +247,60 @@ pub const fn repeated_step() -> bool {
     false
 }
 
+/// How long a [`slow_call`] takes.
+#[doc(hidden)]
+pub const SLOW_CALL: std::time::Duration = std::time::Duration::from_millis(40);
+
+/// Whether the current task or script is to be slow. Otherwise user code takes no simulated time.
+#[cfg(not(feature = "planted-bugs"))]
+#[doc(hidden)]
+#[inline(always)]
+pub const fn slow_call() -> bool {
+    false
+}
+
+/// Whether this peer is to keep its copy of the metadata as it is.
+#[cfg(not(feature = "planted-bugs"))]
+#[doc(hidden)]
+#[inline(always)]
+pub const fn is_view_frozen(_: &str) -> bool {
+    false
+}
+
 #[cfg(feature = "planted-bugs")]
 #[doc(hidden)]
-pub use repeats::{repeat_steps, repeated_step};
+pub use repeats::{freeze_views, is_view_frozen, repeat_steps, repeated_step, slow_call};
 
 #[cfg(feature = "planted-bugs")]
 mod repeats {
-    use std::cell::Cell;
+    use std::cell::{Cell, RefCell};
 
     thread_local! {
         /// The steps so far, if some are to be repeated. A simulation runs on one thread.
         static STEPS: Cell<Option<u64>> = const { Cell::new(None) };
+        static CALLS: Cell<u64> = const { Cell::new(0) };
+        static FROZEN: RefCell<Vec<&'static str>> = const { RefCell::new(Vec::new()) };
     }
 
     /// Has a part of this thread's steps repeated from now on, or none.
     pub fn repeat_steps(repeats: bool) {
         STEPS.set(repeats.then_some(0));
+        CALLS.set(0);
+    }
+
+    /// Whether the current task or script is to be slow. Some are while steps are repeated.
+    pub fn slow_call() -> bool {
+        STEPS.get().is_some() && CALLS.replace(CALLS.get() + 1) % 16 == 7
+    }
+
+    /// Names the peers that keep their copies of the metadata as they are.
+    pub fn freeze_views(peers: Vec<&'static str>) {
+        FROZEN.set(peers);
+    }
+
+    /// See [`freeze_views`].
+    pub fn is_view_frozen(peer: &str) -> bool {
+        FROZEN.with_borrow(|peers| peers.contains(&peer))
     }
 
     /// Whether a copy of the current step is to arrive late. It is so for runs of steps, which hold whole transactions.

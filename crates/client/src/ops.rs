@@ -31,12 +31,13 @@ impl Client {
     #[doc(hidden)]
     pub async fn write_with(&self, op: Op, codec: Option<ValueCodec>, options: CallOptions) -> Result<Reply> {
         let deadline = Instant::now() + self.shared.config.deadline;
-        let mut outcome = self.execute(op.clone(), options.clone()).await;
+        let mut outcome = self.execute_operation(op.clone().into(), options.clone()).await;
         let Some(codec) = codec.filter(|_| self.shared.config.create_maps) else { return outcome };
         while outcome.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) && Instant::now() < deadline {
             let Some(map) = op.map() else { break };
-            self.create_map(map, KeyCodec::Utf8, codec, 0).await?;
-            outcome = self.execute(op.clone(), options.clone()).await;
+            // Boxed, so that every write's future stays small.
+            Box::pin(self.create_map(map, KeyCodec::Utf8, codec, 0)).await?;
+            outcome = Box::pin(self.execute(op.clone(), options.clone())).await;
             if outcome.is_err() {
                 clock::sleep(MAP_PAUSE).await;
             }

@@ -156,11 +156,13 @@ fn node_message() {
         rows: 6,
         bytes: 7,
         parked: true,
+        busy_percent: None,
     };
     let (transfers, copy_rate) =
         (vec![TransferReport { group: GroupId(1), replica: 2, bytes: 3, of: 4, ms: 5 }], Some(6));
     let trouble = Some("full".to_owned());
-    let status = StatusReport { groups: vec![report], time: HybridTime(9), trouble, transfers, copy_rate };
+    let status =
+        StatusReport { groups: vec![report], time: HybridTime(9), trouble, transfers, copy_rate, lacks_cpu: false };
     let scan = Position::Scan { revision: 7, after: Bytes::from_static(b"r") };
     let pull = Pull {
         map: MapId(1),

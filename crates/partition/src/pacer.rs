@@ -74,6 +74,10 @@ impl Pacer {
         LeaderGuard(self.clone())
     }
 
+    pub(crate) fn note_slow_call(&self) {
+        self.flow.monitor.slow_calls.fetch_add(1, Relaxed);
+    }
+
     /// A permit, if one is free and no other executor waits.
     pub(crate) fn try_acquire(self: &Arc<Self>) -> Option<Permit> {
         let slot = self.free.clone().try_acquire_owned().ok()?;

@@ -6,6 +6,7 @@ use futures::channel::oneshot;
 use futures::future::{BoxFuture, try_join_all};
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::planted::repeated_step;
 use keystead_base::types::{PartitionId, RunId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -24,6 +25,9 @@ const MAX_BRAKE_MS: u64 = 128;
 const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between rounds while the copy waits for the seal.
 const ROUND_PAUSE: Duration = Duration::from_millis(10);
+
+/// The delay of the second copy of a piece that the simulator asks for.
+const LATE_COPY: Duration = Duration::from_millis(400);
 
 /// The rows of a parent.
 pub trait Parent: Send + Sync + 'static {
@@ -150,6 +154,13 @@ impl Copier {
     async fn send_piece(&self, child: Part, next: &mut u64, rows: Vec<Row>, end: Option<End>) -> Result<()> {
         let ((parent, run), parents) = (self.sender, self.plan.parents.len());
         let piece = Message::Piece(Piece { parent, run, number: *next, parents, rows, end });
+        if *next == 0 && repeated_step() {
+            let (courier, piece) = (self.courier.clone(), piece.clone());
+            clock::spawn(async move {
+                clock::sleep(LATE_COPY).await;
+                piece.send::<()>(&*courier, child, PIECE_TIMEOUT).await
+            });
+        }
         *next += 1;
         piece.send(&*self.courier, child, PIECE_TIMEOUT).await
     }

@@ -1,6 +1,7 @@
 //! Deletes the rows of cancelled pipelines from the partitions led here, a batch at a time.
 
 use super::runtime::Env;
+use super::stored::CutRow;
 use keystead_base::error::Result;
 use keystead_base::types::SlotRange;
 use keystead_partition::executor::{Commit, RunPort};
@@ -37,6 +38,8 @@ async fn delete(
 ) -> Result<()> {
     let followers = followers.into_iter().map(|id| (id, Following::Leave)).collect();
     let mut commit = Commit { followers, ..Commit::default() };
+    // These go first, so that a leader with stale metadata never takes the remaining rows for a running pipeline.
+    ids.iter().filter_map(|(id, own)| Some(CutRow::key(*id, (*own)?))).for_each(|row| commit.writes.delete(&row));
     for (id, own) in ids {
         for slot in own.map_or(slots.numbers(), |own| own..=own) {
             for table in [Table::State, Table::Timer, Table::Outbox, Table::Progress] {

@@ -132,6 +132,16 @@ fn own_key(layout: &Layout, name: &[u8; 3]) -> RowKey {
 }
 
 impl CutRow {
+    /// Whether the shard has the row. It gets it at its first start, and loses it before any other row.
+    pub fn exists(rows: &ShardRows, layout: &Layout) -> bool {
+        rows.row_len(&own_key(layout, b"cut")).is_some()
+    }
+
+    /// The row's key, if `id` is that of a first node's progress and `own` the slot number of a shard's own rows.
+    pub fn key(id: u32, own: u16) -> Vec<u8> {
+        [&own.to_be_bytes(), &rows::key(Table::Progress, id, Scope::OPERATOR, b"cut")[2..]].concat()
+    }
+
     pub fn load(rows: &ShardRows, layout: &Layout) -> Result<Self> {
         let Some(bytes) = rows.get(&own_key(layout, b"cut"))? else { return Ok(Self::default()) };
         let read = |mut rest: &[u8]| Some(CutRow { epoch: take(&mut rest)?, fence: take(&mut rest)?.checked_sub(1) });

@@ -69,6 +69,11 @@ impl<J> Locks<J> {
         self.locked.is_empty()
     }
 
+    /// The number of granted claims.
+    pub fn claims(&self) -> usize {
+        self.held.len()
+    }
+
     /// Whether a slot is locked.
     #[inline]
     pub fn is_locked(&self, slot: Slot) -> bool {

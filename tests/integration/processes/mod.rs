@@ -11,6 +11,7 @@ mod recover;
 mod redis;
 mod redis_server;
 mod redis_slots;
+mod redis_waits;
 #[cfg(feature = "sql")]
 mod repartition;
 mod restart;

@@ -227,3 +227,19 @@ async fn a_job_reads_the_slots_that_it_was_started_in_or_fails() {
         assert!(outcome.as_ref().is_err_and(|error| error.what.contains("has been split")), "{outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn a_new_grid_follows_its_peers_unless_it_was_given_a_count() {
+    for (options, counts) in [(&[][..], [1, 3]), (&["--partitions", "1"], [1, 1])] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut peers = peers(2, dir.path(), options);
+        let seeds = vec![peers[0].address.clone()];
+        for (peer, count) in peers.iter_mut().zip(counts) {
+            peer.seeds.clone_from(&seeds);
+            start(std::slice::from_mut(peer)).await;
+            let client = Client::connect(vec![peer.address.clone()], Default::default()).await.unwrap();
+            until("the count", async || client.partitioning().await.is_ok_and(|state| state.count == count)).await;
+            assert_eq!(client.partitioning().await.unwrap().automatic, options.is_empty());
+        }
+    }
+}

@@ -5,5 +5,6 @@ mod jobs;
 mod processes;
 mod rolling_total;
 mod scatters;
+mod slow;
 mod turns;
 mod versions;

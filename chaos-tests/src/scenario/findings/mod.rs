@@ -1,6 +1,6 @@
 //! Counterexamples from the protocol models, replayed against the real code.
 //!
-//! Models of the fence, overlays and reads (section A), fuzzy snapshots (section S) and parked groups (section E) were
+//! Models of the fence, overlays and reads (section A), fuzzy snapshots (section S), parked groups (section E) and splits (section R) were
 //! searched for incorrect rules. Each refuted rule has a scenario here, named after the finding. The schedule is fixed;
 //! the seed chooses timing, crash modes and the backend. A scenario fails if it never reaches its critical state.
 
@@ -23,6 +23,7 @@ mod read_waits_for_what_it_saw;
 mod replica;
 mod round_begun_before;
 mod run_begins_after_its_marker;
+mod splits;
 mod steps;
 mod trio;
 mod whole_peers;
@@ -92,5 +93,10 @@ pub fn findings() -> Vec<Finding> {
         finding("return-ignored", "E (e-return-ignored)", parked::return_ignored),
         finding("parks-too-early", "E (e-parks-too-early)", parked::parks_too_early),
         finding("forward-fails", "E, rule: a failed forward wakes the group", parked::forward_fails),
+        finding("sealed-parent-reads", "R, rule: a sealed parent serves no read", splits::sealed_parent_reads),
+        finding("stale-leader-of-a-parent", "R, rule: only a decision lifts a seal", splits::stale_leader),
+        finding("copier-dies", "R, rule: one run copies", splits::copier_dies),
+        finding("late-piece", "R, rule: a piece is written once", splits::late_piece),
+        finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
     ]
 }

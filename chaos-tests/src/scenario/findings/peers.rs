@@ -19,6 +19,7 @@ use keystead::node::{Ended, Node, Ports};
 use keystead::raft::LeaderObserver;
 use keystead::storage::backend::MemoryBackend;
 use keystead::storage::disk::Disk;
+use keystead::stream::{Generator, Pipeline, ToMap};
 use keystead::types::{KeyCodec, ValueCodec};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,7 +30,9 @@ use std::time::Duration;
 
 /// The map that the scripts use.
 pub(super) const MAP: &str = "m";
-const NAMES: [&str; 3] = ["n1", "n2", "n3"];
+/// The kind of pipeline that writes rising numbers to the key `k` of a map of that name.
+pub(super) const COUNTER: &str = "counter";
+pub(super) const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 const PORT: u16 = 7401;
 /// All peers run again from this time on.
 pub(super) const HEALED_AT: Duration = Duration::from_secs(12);
@@ -120,6 +123,12 @@ impl Peers {
         Err("the partition has no leader".to_owned())
     }
 
+    /// The number of the peer that leads the meta group.
+    pub(super) fn meta_leader(&self) -> Option<usize> {
+        let leader = self.leaders.leader_of(0)?;
+        NAMES.iter().position(|name| *name == leader)
+    }
+
     /// Cuts a peer off from the other peers, or lets it back; clients reach it all the time.
     pub(super) fn cut(&self, at: usize, cut: bool) {
         for other in (0..NAMES.len()).filter(|other| *other != at) {
@@ -159,12 +168,19 @@ where
         *done.borrow_mut() = true;
     });
     let ended = simulation.run_with(Plan::calm(HEALED_AT), director);
+    keystead_base::planted::freeze_views(Vec::new());
+    keystead_base::planted::repeat_steps(false);
     let mut wrong = std::mem::take(&mut *said.borrow_mut());
     if !*finished.borrow() {
         wrong.push(ended.err().unwrap_or_else(|| "the director said nothing".to_owned()));
     }
     let wrong = wrong.into_iter().map(|what| Violation { check: "finding", what });
     wrong.chain(leaders.violations()).collect()
+}
+
+fn counter(pipeline: &Pipeline, (): ()) {
+    let numbers = Generator::new(None, |index| ("k".to_owned(), index)).rate(200).splits(1);
+    pipeline.source("numbers", numbers).sink("latest", ToMap::new(COUNTER));
 }
 
 async fn peer(
@@ -203,16 +219,17 @@ async fn peer(
         settings.log.slack_bytes = 768 << 10;
         settings.parking.after = Some(QUIET);
     };
-    let failed = match Grid::builder().config(config).ports(ports).adjust(adjust).start().await {
-        Ok(grid) => {
-            director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
-            match grid.ended().await {
-                Ended::Stopped => "it stopped unexpectedly".to_owned(),
-                Ended::Failed(error) => error.to_string(),
+    let failed =
+        match Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter).start().await {
+            Ok(grid) => {
+                director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
+                match grid.ended().await {
+                    Ended::Stopped => "it stopped unexpectedly".to_owned(),
+                    Ended::Failed(error) => error.to_string(),
+                }
             }
-        }
-        Err(error) => error.to_string(),
-    };
+            Err(error) => error.to_string(),
+        };
     if !life.lost_power() {
         said.borrow_mut().push(format!("{} failed: {failed}", life.name));
     }

@@ -7,14 +7,16 @@
 //!
 //! Must hold: each increment counts once and the results rise by one; the read returns the last write or an error.
 
-use super::peers::{HEALED_AT, MAP, Peers, direct};
+use super::peers::{COUNTER, HEALED_AT, MAP, NAMES, Peers, direct};
 use super::steps::ScriptResult;
 use crate::checks::Violation;
+use crate::nemesis::{Death, Fault};
 use crate::trace;
 use keystead::client::Client;
 use keystead::clock::sleep;
 use keystead::error::{Class, Error};
 use keystead::types::Value;
+use keystead_base::planted::freeze_views;
 use std::time::Duration;
 
 /// Power fails at one of this many disk changes.
@@ -26,6 +28,29 @@ pub(super) fn power_loss(seed: u64) -> Vec<Violation> {
 
 pub(super) fn cut_off_leader(seed: u64) -> Vec<Violation> {
     direct(seed, read_at_the_old_leader)
+}
+
+/// A pipeline is cancelled and its rows are deleted. Then the leader dies, and the others still take it for running.
+pub(super) fn cancelled_pipeline(seed: u64) -> Vec<Violation> {
+    direct(seed, async |peers| {
+        let leader = peers.leader(&peers.connect(&[0, 1, 2]).await).await?;
+        let (client, text) = (peers.connect(&[leader]).await, |error: Error| error.to_string());
+        let pipeline = client.pipelines().launch(COUNTER, &()).await.map_err(text)?;
+        sleep(Duration::from_secs(1)).await;
+        freeze_views(Vec::from_iter(NAMES.into_iter().filter(|name| *name != NAMES[leader])));
+        pipeline.cancel().await.map_err(text)?;
+        sleep(Duration::from_millis(500)).await;
+        let latest =
+            async |client: &Client| client.get(COUNTER, "k").await.map(|it| it.map(|it| it.value)).map_err(text);
+        let before = latest(&client).await?.ok_or("the pipeline has written nothing")?;
+        peers.strike(Fault::Crash(leader, Death::Kill), Duration::from_secs(3));
+        sleep(Duration::from_secs(2)).await;
+        freeze_views(Vec::new());
+        match latest(&peers.connect(&[(leader + 1) % 3]).await).await? {
+            Some(after) if after == before => Ok(()),
+            after => Err(format!("the cancelled pipeline has run again: its output was {before:?}, and is {after:?}")),
+        }
+    })
 }
 
 fn is_unknown(error: &Error) -> bool {

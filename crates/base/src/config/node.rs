@@ -51,7 +51,8 @@ pub struct NodeConfig {
     pub seeds: Vec<String>,
     /// The data directory. Default: the platform's data directory + `keystead/<listen port>`.
     pub data: PathBuf,
-    /// Partitions of a new grid. Default 12. An existing grid keeps its count, and a peer that joins adopts it.
+    /// Pins the partitions of a new grid. With the default, 12, the grid chooses its count, unless the builder's
+    /// `partitions` sets that. An existing grid keeps its count, and a peer that joins adopts it.
     pub partitions: u32,
     /// Replicas per partition. Default 3.
     pub replicas: u32,
@@ -70,7 +71,7 @@ pub struct NodeConfig {
     pub limits: Limits,
 }
 
-/// Partitions of a new grid. Few Raft groups batch well, and 12 divides evenly among 1, 2, 3, 4, 6 and 12 peers.
+/// The value of `partitions` that stands for no setting.
 pub const DEFAULT_PARTITIONS: u32 = 12;
 /// Beyond this, the overhead of more partitions outweighs the better distribution.
 pub const MAX_PARTITIONS: u32 = 4096;

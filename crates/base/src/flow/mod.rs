@@ -3,7 +3,7 @@
 //! | Policy | Reads | Decides |
 //! |---|---|---|
 //! | `admission` | how late the node's tick is | how many requests of a client stream run concurrently |
-//! | `window` | commit latency | how many batches the peer has in flight |
+//! | `window` | commit latency, run-queue delay | how many batches the peer has in flight |
 //! | `background` | commit latency, log rate, run-queue delay | the pace of snapshots and checkpoints |
 //!
 //! The policies read no clock and take no lock. [`FlowControl`], the executors' `Pacer` and [`BackgroundThrottle`] hold their state

@@ -9,14 +9,16 @@ use crate::clock::Instant;
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 /// A tick this late means overload. A heartbeat and its reply pass about four such queues and have 500 ms.
 const LATE_TICK: Duration = Duration::from_millis(100);
 /// A log with fewer entries per second has no client traffic to speak of. Replica moves alone produce fewer.
 const QUIET_LOG_RATE: f64 = 50.0;
-/// The CPUs are contended when a low-priority thread spends this fraction of its time in the run queue.
+/// The CPUs are contended when a thread spends this fraction of its time in the run queue.
 const CONTENDED: f64 = 0.2;
+const RUN_QUEUE_SLICE: Duration = Duration::from_millis(500);
 /// The fastest commit time grows by this fraction with each commit, so that it follows a slower network. It takes
 /// tens of thousands of commits before a busy peer mistakes its queues for that.
 const FASTEST_DECAY: f64 = 1.0 / 32_768.0;
@@ -28,6 +30,8 @@ pub struct CommitLatency {
     pub(super) last: f64,
     /// The lowest recent latency, in seconds: that of a commit that waits in no queue.
     pub(super) fastest: f64,
+    /// Whether the peer's threads queue for a CPU.
+    pub(super) lacks_cpu: bool,
 }
 
 impl CommitLatency {
@@ -59,6 +63,8 @@ pub struct LoadMonitor {
     commit_latency: Mutex<CommitLatency>,
     pub commit_times: CommitTimes,
     pub commit_counts: LatencyCounts,
+    /// Tasks and scripts that have run on beside their executors.
+    pub slow_calls: AtomicU64,
     /// The time and the log's entry count at the last sample.
     sampled: Mutex<(Instant, u64)>,
 }
@@ -66,8 +72,8 @@ pub struct LoadMonitor {
 impl Default for LoadMonitor {
     fn default() -> Self {
         let sampled = Mutex::new((Instant::now(), 0));
-        let (commit_latency, commit_times, commit_counts) = Default::default();
-        LoadMonitor { commit_latency, commit_times, commit_counts, sampled }
+        let (commit_latency, commit_times, commit_counts, slow_calls) = Default::default();
+        LoadMonitor { commit_latency, commit_times, commit_counts, slow_calls, sampled }
     }
 }
 
@@ -79,6 +85,20 @@ impl LoadMonitor {
         let mut latency = lock(&self.commit_latency);
         latency.record(time);
         *latency
+    }
+
+    /// Ends a slice of the probe of a runtime thread once that is long enough. Returns the probe for the next call.
+    pub fn sample_run_queue(&self, mut probe: RunQueueProbe) -> Option<RunQueueProbe> {
+        if probe.elapsed() < RUN_QUEUE_SLICE {
+            return Some(probe);
+        }
+        lock(&self.commit_latency).lacks_cpu = probe.slice().is_some_and(WorkSlice::is_contended);
+        probe.restart()
+    }
+
+    /// Whether the runtime has lately had to queue for a CPU. Always false where the system does not tell.
+    pub fn lacks_cpu(&self) -> bool {
+        lock(&self.commit_latency).lacks_cpu
     }
 
     /// Whether a tick that ran this late shows that the runtime is overloaded.

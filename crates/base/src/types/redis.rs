@@ -61,6 +61,15 @@ pub enum Scope {
 }
 
 impl RedisBatch {
+    /// The id of a batch whose sender takes an empty answer to mean that the unit is deferred. Senders of release 0.1.1
+    /// do not, and its leaders ignore the id.
+    pub const DEFERRING: u64 = u64::MAX;
+
+    /// Whether the leader may pass over a unit and go on with those of other slots.
+    pub fn defers(&self) -> bool {
+        self.id == RedisBatch::DEFERRING
+    }
+
     /// Turns a task with a reserved name into a batch, and wraps any other operation.
     #[inline]
     pub(super) fn recognise(op: Op) -> Operation {

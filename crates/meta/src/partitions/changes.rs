@@ -1,5 +1,6 @@
 //! Computes the row changes that begin, commit and abandon splits and merges. Pure.
 
+use super::policy::MEMORY_SHARE;
 use super::{Change, Range, TableRow, store};
 use crate::codec::Extra;
 use crate::moves::{candidates, has_quorum};
@@ -31,7 +32,7 @@ pub(super) fn table_of(view: &MetaView) -> Result<TableRow> {
         ranges: view.ranges().into_owned(),
         next_id: count,
         wanted: count,
-        is_automatic: false,
+        is_automatic: view.has_automatic_count(),
         reason: String::new(),
         failure: None,
         pending: Vec::new(),
@@ -246,15 +247,17 @@ pub fn abandon(view: &MetaView, number: u64, why: &str) -> Result<Vec<RowChange>
 ///
 /// # Errors
 /// `Internal` when the row cannot be encoded.
-pub fn tidy(view: &MetaView, now_ms: u64) -> Result<Vec<RowChange>> {
+pub fn tidy(view: &MetaView, now_ms: u64, memory_limit: Option<u64>) -> Result<Vec<RowChange>> {
     let Some(table) = view.partition_table() else { return Ok(Vec::new()) };
     let (mut changes, mut bytes, mut forgotten) = (Vec::new(), 0, 0);
+    // The next change needs their room.
+    let most_bytes = KEEP_BRIEFLY.1.min(memory_limit.map_or(u64::MAX, |limit| limit / (2 * MEMORY_SHARE)));
     for (newer, change) in table.committed.iter().rev().enumerate() {
         // The clock of an earlier leader may have been ahead.
         let age_ms = now_ms.abs_diff(change.at_ms);
         let is_removed = |node| view.member(node).is_none_or(|member| member.intent == MemberIntent::Removing);
         bytes += change.bytes;
-        let is_in_the_way = bytes > KEEP_BRIEFLY.1 || nodes_of(view, &change.parents).any(is_removed);
+        let is_in_the_way = bytes > most_bytes || nodes_of(view, &change.parents).any(is_removed);
         if forgotten > 0 || age_ms >= REMEMBERED.0 || newer >= REMEMBERED.1 {
             forgotten += 1;
         }

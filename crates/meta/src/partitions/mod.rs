@@ -9,9 +9,10 @@ mod policy;
 mod tests;
 
 pub use changes::{KEEP_RETIRED_MS, MAX_FACTOR, RESTORE_MARKER, abandon, begin, commit, set_count, tidy};
-pub use policy::{Demand, Proposal, adopt, propose};
+pub use policy::{Demand, Proposal, SATURATED_PERCENT, adopt, count_for_peers, mark_automatic, propose};
 
 use crate::codec::Extra;
+use crate::pipelines::TABLES_VERSION;
 use crate::pipelines::{PipelineRow, change};
 use crate::view::read;
 use crate::{MetaView, Row, RowChange, Versioned, ring};
@@ -22,6 +23,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 const KEY: &str = "partitions";
+/// A field of the grid's row: it was created without a count. The table's row overrides it.
+const AUTOMATIC: &str = "automatic_partitions";
 /// A new pipeline has at least this many shards, so that a few partitions do not limit its parallelism.
 const LEAST_SHARDS: u32 = 12;
 
@@ -170,6 +173,12 @@ impl MetaView {
         self.extensions.partitions.row.as_ref().map(|table| &table.row)
     }
 
+    /// Whether the grid chooses its number of partitions.
+    pub fn has_automatic_count(&self) -> bool {
+        let is_marked = || self.grid.as_ref().is_some_and(|grid| grid.row.extra.contains_key(AUTOMATIC));
+        self.partition_table().map_or_else(is_marked, |table| table.is_automatic)
+    }
+
     /// The number of partitions at the bootstrap; 0 before it.
     pub fn first_partitions(&self) -> u32 {
         self.grid.as_ref().map_or(0, |grid| grid.row.partitions)
@@ -271,8 +280,11 @@ impl MetaView {
 
     /// The number of shards of a pipeline that is launched now.
     pub fn shards_at_launch(&self) -> u32 {
-        let Some(table) = self.partition_table() else { return self.first_partitions() };
-        let mut shards = table.counts().max().unwrap_or(1);
+        let mut shards = match self.partition_table() {
+            Some(table) => table.counts().max().unwrap_or(1),
+            None if self.has_automatic_count() && !self.has_member_before(TABLES_VERSION) => self.first_partitions(),
+            None => return self.first_partitions(),
+        };
         while shards < LEAST_SHARDS {
             shards = if LEAST_SHARDS.is_multiple_of(shards) { LEAST_SHARDS } else { 2 * shards };
         }

@@ -1,18 +1,25 @@
-//! Chooses the number of partitions for a grid's peers and data. Pure.
+//! Chooses the number of partitions for a grid's peers, data and load. Pure.
 
-use super::changes::{check_count, check_shards};
-use super::{TableRow, store};
-use crate::{MetaView, RowChange};
+use super::changes::{check_count, check_shards, table_of};
+use super::{AUTOMATIC, TableRow, store};
+use crate::codec::Row;
+use crate::pipelines::{TABLES_VERSION, activate};
+use crate::{GridRow, MetaKey, MetaView, RowChange};
+use bytes::Bytes;
 use keystead_base::config::MAX_PARTITIONS;
 use keystead_base::error::Result;
+use std::cmp::Ordering;
 
 /// The mean size of partitions that a grid aims to stay under, so that moves and restarts are short.
 const PARTITION_BYTES: u64 = 1 << 30;
 /// A change needs room for a second copy of its parents.
-const MEMORY_SHARE: u64 = 8;
+pub(super) const MEMORY_SHARE: u64 = 8;
+
+/// An executor that is busy for more of its time is saturated.
+pub const SATURATED_PERCENT: u32 = 70;
 
 /// What the partitions have to serve.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Demand {
     /// The members that take data.
     pub peers: u32,
@@ -20,6 +27,32 @@ pub struct Demand {
     pub bytes: u64,
     /// A peer's memory limit.
     pub memory_limit: Option<u64>,
+    /// The time that the partitions' executors are busy, added up, in percent of one.
+    pub busy_percent: u32,
+    /// Whether an executor has been saturated for long, and idle cores could share its work.
+    pub is_saturated: bool,
+}
+
+/// The least count for this many peers.
+pub fn count_for_peers(peers: u32) -> u32 {
+    match peers {
+        0 | 1 => 1,
+        2 | 3 => 3,
+        peers => 2 * peers,
+    }
+}
+
+/// Marks the rows of a new grid as those of one that chooses its count. Older peers keep the mark and ignore it.
+///
+/// # Errors
+/// When the grid's row cannot be read or encoded.
+pub fn mark_automatic(rows: &mut [(String, Bytes)]) -> Result<()> {
+    for (_, value) in rows.iter_mut().filter(|(key, _)| *key == MetaKey::Grid.to_string()) {
+        let mut row = GridRow::decode(value)?;
+        row.extra.insert(AUTOMATIC.to_owned(), true.into());
+        *value = row.encode()?;
+    }
+    Ok(())
 }
 
 /// A count for the demand.
@@ -42,18 +75,24 @@ fn ladder(count: u32) -> Vec<u32> {
 /// The count that a grid with an automatic count should have. A lower one is proposed only if its partitions would be
 /// half empty, so that a count does not come and go.
 pub fn propose(view: &MetaView, demand: Demand) -> Option<Proposal> {
-    let table = view.partition_table().filter(|table| table.is_automatic)?;
+    let table = &table_of(view).ok().filter(|table| table.is_automatic)?;
     let most = demand.memory_limit.map_or(u64::MAX, |limit| limit / MEMORY_SHARE).clamp(1, PARTITION_BYTES);
-    let for_peers = match demand.peers {
-        0 | 1 => 1,
-        2 | 3 => 3,
-        peers => 2 * peers,
-    };
+    let for_peers = count_for_peers(demand.peers);
     let holds_data = |count: u32| demand.bytes <= u64::from(count) * if count < table.wanted { most / 2 } else { most };
+    let bears_load = |count: u32| match count.cmp(&table.wanted) {
+        Ordering::Less => !demand.is_saturated && demand.busy_percent <= count * SATURATED_PERCENT / 2,
+        Ordering::Equal => !demand.is_saturated,
+        Ordering::Greater => true,
+    };
     let all = ladder(table.wanted);
-    let needed = all.iter().copied().find(|count| *count >= for_peers && holds_data(*count)).or(all.last().copied())?;
+    let needed = all
+        .iter()
+        .copied()
+        .find(|count| *count >= for_peers && holds_data(*count) && bears_load(*count))
+        .or(all.last().copied())?;
     let below = all.iter().copied().rfind(|count| (for_peers..needed).contains(count));
     let mut reason = match below {
+        Some(count) if holds_data(count) => format!("the grid has too much load for a count of {count}"),
         Some(count) => format!("the grid has too much data for a count of {count}"),
         None if demand.peers == 1 => "the grid has one peer".to_owned(),
         None => format!("the grid has {} peers", demand.peers),
@@ -70,11 +109,15 @@ pub fn propose(view: &MetaView, demand: Demand) -> Option<Proposal> {
 /// Makes a proposal the wanted count. No changes if the count is no longer automatic, or is wanted for this reason.
 ///
 /// # Errors
-/// If the count cannot be reached.
+/// If the count cannot be reached; those of [`activate`].
 pub fn adopt(view: &MetaView, proposal: &Proposal) -> Result<Vec<RowChange>> {
-    let is_new =
-        |table: &&TableRow| table.is_automatic && (table.wanted, &table.reason) != (proposal.count, &proposal.reason);
-    let Some(table) = view.partition_table().filter(is_new) else { return Ok(Vec::new()) };
-    check_count(view, table, proposal.count)?;
-    Ok(vec![store(view, Some(&TableRow { wanted: proposal.count, reason: proposal.reason.clone(), ..table.clone() }))?])
+    let table = table_of(view)?;
+    // The table's row shuts out older peers, so a reason alone does not create it.
+    let has_new_reason = view.partition_table().is_some() && table.reason != proposal.reason;
+    if !table.is_automatic || (table.wanted == proposal.count && !has_new_reason) {
+        return Ok(Vec::new());
+    }
+    check_count(view, &table, proposal.count)?;
+    let table = TableRow { wanted: proposal.count, reason: proposal.reason.clone(), ..table };
+    Ok([activate(view, TABLES_VERSION)?, vec![store(view, Some(&table))?]].concat())
 }

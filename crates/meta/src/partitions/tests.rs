@@ -108,7 +108,7 @@ fn retired_replicas_go_first_and_their_history_later() {
     commit_next(&mut rows).expect("a split");
     let (parent, mut seen) = (PartitionId(0), Vec::new());
     for now_ms in [KEEP_RETIRED_MS - 1, KEEP_RETIRED_MS, 24 * 3_600_000] {
-        rows.write_all(&tidy(&rows.view(), now_ms).expect("encodes"));
+        rows.write_all(&tidy(&rows.view(), now_ms, None).expect("encodes"));
         let view = rows.view();
         assert!(view.is_retired(parent.group()) && !view.is_retired(GroupId::META));
         seen.push((view.placement_of(parent.group()).is_some(), view.retired_by(parent).is_some()));
@@ -120,7 +120,7 @@ fn retired_replicas_go_first_and_their_history_later() {
 fn the_automatic_count_follows_peers_and_data() {
     let proposed = |count: u32, peers: u32, mib: u64| {
         let mut rows = grid(3, count);
-        let demand = Demand { peers, bytes: mib << 20, memory_limit: None };
+        let demand = Demand { peers, bytes: mib << 20, ..Demand::default() };
         assert_eq!(propose(&rows.view(), demand), None, "a count is pinned until it is set free");
         set(&mut rows, None);
         propose(&rows.view(), demand).expect("automatic").count
@@ -130,6 +130,28 @@ fn the_automatic_count_follows_peers_and_data() {
     assert_eq!([3_000, 1_500].map(|mib| proposed(6, 3, mib)), [6, 3], "it goes down only when half empty");
     assert_eq!(proposed(1, 30, 0), 12, "one step is a factor of at most 16");
     assert_eq!(proposed(8, 3, 0), 4, "a count keeps its odd factor");
+}
+
+#[test]
+fn the_automatic_count_follows_the_load() {
+    let mut rows = grid(3, 6);
+    set(&mut rows, None);
+    let proposed = |busy_percent, is_saturated| {
+        let demand = Demand { peers: 3, busy_percent, is_saturated, ..Demand::default() };
+        propose(&rows.view(), demand).map(|it| (it.count, it.reason)).expect("automatic")
+    };
+    assert_eq!(proposed(400, true), (12, "the grid has too much load for a count of 6".to_owned()));
+    assert_eq!([106, 105].map(|busy| proposed(busy, false).0), [6, 3], "it goes down only when half idle");
+}
+
+#[test]
+fn retired_replicas_make_room_under_a_memory_limit() {
+    let mut rows = grid(3, 1);
+    set(&mut rows, Some(3));
+    let change = begin_next(&mut rows).expect("a split");
+    rows.write_all(&commit(&rows.view(), change.number, (vec![7], 1 << 20), 0).expect("no obstacle"));
+    let deleted = [None, Some(4 << 20)].map(|limit| tidy(&rows.view(), 5_000, limit).expect("encodes").len());
+    assert_eq!(deleted, [0, 1]);
 }
 
 #[test]

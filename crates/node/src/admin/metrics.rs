@@ -239,6 +239,12 @@ fn readings(node: &Node) -> Vec<Reading> {
         ),
         ("tasks", "Tasks run on this peer", executors.tasks.load(Relaxed), true),
         (
+            "slow_calls",
+            "Tasks and scripts that ran on beside their partition because they were slow",
+            node.hosting.flow.monitor.slow_calls.load(Relaxed),
+            true,
+        ),
+        (
             "entries_expired",
             "Entries deleted because their time to live expired",
             executors.expired.load(Relaxed),

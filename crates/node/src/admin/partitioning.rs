@@ -31,6 +31,7 @@ pub(super) fn without_progress(view: &MetaView, directory: &Directory) -> Partit
     let mut state = Partitioning::default();
     (state.count, state.wanted) = (view.partitions(), view.partitions());
     state.reason = "the grid was created with this count".to_owned();
+    state.automatic = view.has_automatic_count();
     let Some(table) = view.partition_table() else { return state };
     let ids = |ranges: &[Range]| ranges.iter().map(|range| range.id.0).collect();
     let shown = |change: &Change| {
@@ -38,7 +39,7 @@ pub(super) fn without_progress(view: &MetaView, directory: &Directory) -> Partit
         (shown.parents, shown.children) = (ids(&change.parents), ids(&change.children));
         shown
     };
-    (state.wanted, state.automatic) = (table.wanted, table.is_automatic);
+    state.wanted = table.wanted;
     state.left = table.ranges.iter().filter(|range| range.count != table.wanted).count() as u32;
     state.changes = table.pending.iter().map(shown).collect();
     if !table.reason.is_empty() {

@@ -47,6 +47,7 @@ impl Status {
         let report = |(group, hosted): (GroupId, Arc<crate::replicas::hosting::Hosted>)| {
             let leadership = hosted.leadership();
             let (rows, bytes, _) = hosted.state.size();
+            let has_hot_key = || hosted.executor.heat().keys.first().is_some_and(|key| key.percent > 50);
             GroupReport {
                 group,
                 replica: hosted.group.replica(),
@@ -56,6 +57,7 @@ impl Status {
                 rows: rows as u64,
                 bytes: bytes as u64,
                 parked: hosted.group.is_parked(),
+                busy_percent: Some(hosted.executor.busy_percent()).filter(|busy| *busy > 0 && !has_hot_key()),
             }
         };
         let transfers = &self.hosting.parts.transfers;
@@ -71,6 +73,7 @@ impl Status {
             time: self.router.time(),
             transfers: transfers.all().into_iter().map(transfer).collect(),
             copy_rate: transfers.rate(),
+            lacks_cpu: self.hosting.flow.monitor.lacks_cpu(),
             trouble: self.directory.lost_quorum().or_else(|| self.directory.reason_not_to_lead()),
         }
     }
@@ -83,7 +86,7 @@ impl Status {
     }
 
     /// The status of all live members. Members that do not respond are omitted.
-    pub(super) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
+    pub(crate) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
         let me = self.directory.me();
         let view = self.directory.view();
         let others = view.members.keys().copied().filter(|node| *node != me && self.directory.is_alive(*node));

@@ -37,7 +37,7 @@ pub fn meta_map() -> MapDescriptor {
 
 /// A node's view of the grid.
 pub struct Directory {
-    name: Arc<str>,
+    pub(crate) name: Arc<str>,
     identity: RwLock<Identity>,
     gossip: OnceLock<Arc<dyn Gossip>>,
     view: watch::Sender<Arc<MetaView>>,

@@ -152,6 +152,9 @@ pub struct GroupReport {
     /// Whether it is parked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub parked: bool,
+    /// The recent share of time that its executor was busy, in percent, unless one key causes most of that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub busy_percent: Option<u32>,
 }
 
 /// The progress of an outgoing snapshot transfer.
@@ -185,6 +188,9 @@ pub struct StatusReport {
     /// Its snapshot rate limit in bytes per second, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_rate: Option<u64>,
+    /// Whether its threads queue for a CPU.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_cpu: bool,
 }
 
 /// A leader's request that another replica parks together with it. The response has one boolean per request.
@@ -313,6 +319,7 @@ mod tests {
         assert_eq!(hex(&encode(&join).expect("encodes")), GOLDEN_JOIN);
         assert_eq!(decode::<Join>(&encode(&join).expect("encodes")).expect("decodes"), join);
         let group = GroupReport {
+            busy_percent: None,
             group: GroupId(1),
             replica: 2,
             leader: Some(NodeId(3)),

@@ -7,6 +7,7 @@ use crate::routing::router::Router;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::planted::is_view_frozen;
 use keystead_base::types::{
     AckLevel, Command, Condition, GroupId, MapId, Op, ReadLevel, Reply, ReplyBody, StoredValue, Value, slot_of,
 };
@@ -50,6 +51,9 @@ impl MetaStore {
             let state = Arc::downgrade(&meta.state);
             drop(meta);
             while let Some(state) = state.upgrade() {
+                while is_view_frozen(&self.directory.name) {
+                    clock::sleep(RESTART_WAIT).await;
+                }
                 let at = *applied.borrow_and_update();
                 match read_view(&state) {
                     // After a fuzzy snapshot, the rows are inconsistent until the log is applied past the end of the

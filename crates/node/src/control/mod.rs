@@ -1,5 +1,6 @@
 //! The control plane: cluster metadata, partition moves, map drops, recovery and users.
 
+pub(crate) mod count;
 pub(crate) mod drops;
 pub(crate) mod meta_store;
 pub(crate) mod movement;

@@ -3,6 +3,7 @@
 //!
 //! A change runs only under the leader that has begun it. The next leader abandons it, and begins another.
 
+use super::count::Chooser;
 use super::meta_store::MetaStore;
 use super::movement::Movement;
 use crate::admin::status::Status;
@@ -14,7 +15,7 @@ use keystead_base::failpoint;
 use keystead_base::flow::Backoff;
 use keystead_base::planted::repeated_step;
 use keystead_base::types::GroupId;
-use keystead_meta::partitions::{self, Change, Demand, Proposal, Range};
+use keystead_meta::partitions::{self, Change, Range};
 use keystead_meta::{Liveness, MetaView};
 use keystead_partition::MapDirectory;
 use keystead_repartition::{Part, Plan, coordinate};
@@ -25,10 +26,8 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
 const PERIOD: Duration = Duration::from_millis(250);
-/// How often the sizes of the partitions are gathered for an automatic count.
-const MEASURE_EVERY: Duration = Duration::from_secs(5);
-/// An automatic count goes down only when a lower one would have done for this long.
-const LOWER_AFTER: Duration = Duration::from_secs(600);
+/// The same while the partitions have the wanted count.
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// The pauses after abandoned changes, each of which may have copied much.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
@@ -56,30 +55,18 @@ struct Leading {
     tasks: FuturesUnordered<AbortOnDropHandle<(u64, bool)>>,
     backoff: Backoff,
     begin_after: Instant,
-    /// When the count was last chosen, and for how many peers.
-    measured: Option<(Instant, u32)>,
-    lower_since: Option<Instant>,
+    chooser: Chooser,
 }
 
 impl Leading {
     fn new() -> Self {
-        let (running, tasks, measured, lower_since) = Default::default();
-        Leading { running, tasks, backoff: BACKOFF, begin_after: Instant::now(), measured, lower_since }
+        let (running, tasks, chooser) = Default::default();
+        Leading { running, tasks, backoff: BACKOFF, begin_after: Instant::now(), chooser }
     }
 }
 
 fn ids(ranges: &[Range]) -> Vec<u32> {
     ranges.iter().map(|range| range.id.0).collect()
-}
-
-/// The automatic count for this many peers and the present data.
-pub(crate) async fn proposal(status: &Status, view: &MetaView, peers: u32) -> Result<Option<Proposal>> {
-    let (all, memory_limit) = (status.partitions().await?, status.hosting.parts.memory.limit());
-    let demand = Demand { peers, bytes: all.iter().map(|partition| partition.bytes).sum(), memory_limit };
-    // A partition without a leader reports no size.
-    let is_complete = all.iter().all(|partition| partition.leader.is_some());
-    let is_higher = |count| view.partition_table().is_some_and(|table| count > table.wanted);
-    Ok(partitions::propose(view, demand).filter(|proposal| is_complete || is_higher(proposal.count)))
 }
 
 impl Repartitioner {
@@ -88,8 +75,8 @@ impl Repartitioner {
         let (mut views, mut leading) = (self.status.directory.watch_view(), Leading::new());
         loop {
             let view = views.borrow_and_update().clone();
-            let has_table = view.partition_table().is_some();
-            if !has_table || !self.status.hosting.get(GroupId::META).is_some_and(|meta| meta.leadership().is_me) {
+            let may_change = view.partition_table().is_some() || view.has_automatic_count();
+            if !may_change || !self.status.hosting.get(GroupId::META).is_some_and(|meta| meta.leadership().is_me) {
                 leading = Leading::new();
             } else if let Err(error) = self.step(&view, &mut leading).await {
                 tracing::debug!(%error, "a step of repartitioning failed; retrying");
@@ -107,7 +94,7 @@ impl Repartitioner {
                     Err(_) => leading = Leading::new(),
                 },
                 changed = views.changed() => if changed.is_err() { return },
-                () = clock::sleep(PERIOD), if has_table => {}
+                () = clock::sleep(if view.is_repartitioning() { PERIOD } else { IDLE_PERIOD }), if may_change => {}
             }
         }
     }
@@ -118,7 +105,7 @@ impl Repartitioner {
             return self.abandon(orphan, "the meta group has had another leader").await;
         }
         let now_ms = self.status.router.time().ms();
-        let expired = partitions::tidy(view, now_ms)?;
+        let expired = partitions::tidy(view, now_ms, self.status.hosting.parts.memory.limit())?;
         if !expired.is_empty() {
             return self.meta_store.write(expired).await;
         }
@@ -144,20 +131,14 @@ impl Repartitioner {
 
     /// Returns whether it has changed the wanted count.
     async fn choose_count(&self, view: &MetaView, liveness: &Liveness, leading: &mut Leading) -> Result<bool> {
-        let Some(table) = view.partition_table().filter(|table| table.is_automatic) else { return Ok(false) };
         let peers = view.takers(|node| !liveness.gone.contains(&node));
-        if leading.measured.is_some_and(|(at, known)| at.elapsed() < MEASURE_EVERY && known == peers) {
+        let Some(proposal) = leading.chooser.next(&self.status, view, peers).await else { return Ok(false) };
+        let changes = partitions::adopt(view, &proposal)?;
+        if changes.is_empty() {
             return Ok(false);
         }
-        leading.measured = Some((Instant::now(), peers));
-        let proposal = proposal(&self.status, view, peers).await?;
-        let is_lower = proposal.as_ref().is_some_and(|proposal| proposal.count < table.wanted);
-        leading.lower_since = is_lower.then(|| leading.lower_since.unwrap_or_else(Instant::now));
-        let is_due = leading.lower_since.is_none_or(|since| since.elapsed() >= LOWER_AFTER);
-        let is_new = |it: &Proposal| is_due && (it.count, &it.reason) != (table.wanted, &table.reason);
-        let Some(proposal) = proposal.filter(is_new) else { return Ok(false) };
         tracing::info!(count = proposal.count, reason = proposal.reason, "chose the number of partitions");
-        self.meta_store.write(partitions::adopt(view, &proposal)?).await.map(|()| true)
+        self.meta_store.write(changes).await.map(|()| true)
     }
 
     /// Returns whether the change is committed. One that has not ended by then is abandoned by the next step.

@@ -7,8 +7,8 @@ use crate::admin::metrics;
 use crate::admin::preview;
 use crate::admin::rebalance::{PauseInfo, RebalanceInfo, pause_of};
 use crate::cluster::directory::META_MAP;
+use crate::control::count::Chooser;
 use crate::control::recovery::RecoveryReport;
-use crate::control::repartition;
 use crate::service::compute::{
     Broadcast, CancelReport, ComputeService, PartitionAnswer, Scatter, ScatterEvent, StartJob,
 };
@@ -272,7 +272,7 @@ impl GridService for Node {
         // An operator does not wait for the delay before a lower automatic count.
         let view = self.directory.view();
         let peers = view.takers(|_| true);
-        if let Some(proposal) = repartition::proposal(&self.status, &view, peers).await? {
+        if let Some(proposal) = Chooser::default().propose(&self.status, &view, peers).await {
             let plan = |view: &meta::MetaView| Ok(((), meta::partitions::adopt(view, &proposal)?));
             self.meta_store.change(plan).await.map_err(|error| self.router.for_clients(error))?;
         }

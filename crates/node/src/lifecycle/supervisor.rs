@@ -107,6 +107,7 @@ impl Node {
 
     fn reconciler(&self) -> Reconciler {
         Reconciler {
+            bootstrap: self.bootstrap.clone(),
             directory: self.directory.clone(),
             hosting: self.hosting.clone(),
             meta_store: self.meta_store.clone(),

@@ -4,8 +4,8 @@
 //! Units that arrive meanwhile form the next batch. That keeps their order through every retry, and one session stamp
 //! covers them all.
 //! One more pair of lanes takes the units that span slots. Each of its batches goes to the partition of its first unit.
-//! And each partition has a second pair for the units that it has deferred, because they wait for a lock or need a
-//! transaction.
+//! And each partition has a second pair for the units that it has deferred, because they wait for a lock, need a
+//! transaction or are slow.
 
 use super::{DEADLINE, Server};
 use bytes::Bytes;
@@ -228,10 +228,10 @@ impl Server {
                 lane.batches += 1;
                 (count, lane.batches, lane.queue.front().and_then(|(unit, ..)| unit.slot))
             };
-            // A scope of one slot has the leader keep the order of the units.
             let slots = table.partitions.get(partition).copied().unwrap_or(SlotRange::only(Slot(first.unwrap_or(0))));
             let (scope, units) = (Scope::Slots(slots.first, slots.last), redis::payload(encoded));
-            let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id: 0 }));
+            let id = if partition < partitions { RedisBatch::DEFERRING } else { 0 };
+            let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id }));
             // Every earlier batch is answered or abandoned, so its partition refuses a late copy after this one.
             batch.stamp = writes.then(|| {
                 let (first_sent, given_up) = (self.node.router.time(), Vec::new());

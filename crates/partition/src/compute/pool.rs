@@ -2,7 +2,8 @@
 //!
 //! One thread runs a turn (a list of calls) call by call and publishes its progress. If a call overruns its deadline,
 //! the waiter abandons the turn: the thread counts as stuck and may be replaced, and if it ever returns, its result
-//! is discarded and it exits. Lock order: a turn's state before the pool's.
+//! is discarded and it exits. A thread whose call is slow can be detached: it is replaced too, and exits after that
+//! call. Lock order: a turn's state before the pool's.
 
 use super::Registry;
 use super::execute::{Counters, execute};
@@ -15,6 +16,19 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// The most detached threads of a peer.
+const MAX_DETACHED: usize = 16;
+
+/// How a thread counts in its pool.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Role {
+    #[default]
+    Worker,
+    Detached,
+    /// Its call has overrun its deadline, so the outcome will be discarded.
+    Stuck,
+}
 
 /// A list of calls that one thread runs in order.
 pub(super) struct Turn {
@@ -32,9 +46,8 @@ struct Progress {
     outcomes: Vec<TaskOutcome>,
     /// The running call and its start time.
     running: Option<(usize, Instant)>,
-    /// The running call has overrun its deadline, so its outcome will be discarded.
-    overran: bool,
-    /// The waiter is gone, so no further call is started.
+    role: Role,
+    /// No further call is started.
     abandoned: bool,
 }
 
@@ -75,10 +88,20 @@ impl Turn {
         if spent < deadline {
             return DeadlineCheck::Wait(at_most.min(deadline - spent));
         }
-        state.overran = true;
         // Increment the stuck count before the thread can notice the overrun and decrement it.
-        pool.count_stuck();
+        pool.count_stuck(std::mem::replace(&mut state.role, Role::Stuck));
         DeadlineCheck::Overrun(index)
+    }
+
+    /// Makes the running call the last, if it has taken this long and may be detached. Returns the outcomes before it.
+    pub(super) fn detach(&self, pool: &Pool, after: Duration, may_detach: &[bool]) -> Option<Vec<TaskOutcome>> {
+        let mut state = self.state();
+        let (index, since) = state.running?;
+        if may_detach.get(index) != Some(&true) || since.elapsed() < after || !pool.count_detached() {
+            return None;
+        }
+        (state.role, state.abandoned) = (Role::Detached, true);
+        Some(std::mem::take(&mut state.outcomes))
     }
 
     /// Starts a call, unless the turn was abandoned.
@@ -94,7 +117,7 @@ impl Turn {
     /// Publishes a call's outcome. Returns false if the call has overrun.
     fn end(&self, outcome: TaskOutcome) -> bool {
         let mut state = self.state();
-        if state.overran {
+        if state.role == Role::Stuck {
             return false;
         }
         state.running = None;
@@ -102,21 +125,21 @@ impl Turn {
         true
     }
 
-    /// Runs the calls. Returns false if one of them overran.
-    fn run(&self, env: &Environment) -> bool {
+    /// Runs the calls, and returns what has become of the thread.
+    fn run(&self, env: &Environment) -> Role {
         let mut earlier = self.earlier.clone();
         for (index, call) in self.calls.iter().enumerate().skip(self.first) {
             if !self.begin(index) {
-                return true;
+                break;
             }
             let limit = env.config.max_write_bytes;
             let outcome = execute(&env.registry, self.view.as_ref(), &earlier, call, limit, &env.counters);
             earlier.absorb(&outcome.writes);
             if !self.end(outcome) {
-                return false;
+                break;
             }
         }
-        true
+        self.state().role
     }
 }
 
@@ -136,11 +159,22 @@ struct Job {
 #[derive(Default)]
 struct PoolState {
     queue: VecDeque<Job>,
-    /// Worker threads, including idle ones and excluding stuck ones.
+    /// Worker threads, including idle ones.
     live: usize,
     idle: usize,
+    detached: usize,
     stuck: usize,
     closed: bool,
+}
+
+impl PoolState {
+    fn count_of(&mut self, role: Role) -> &mut usize {
+        match role {
+            Role::Worker => &mut self.live,
+            Role::Detached => &mut self.detached,
+            Role::Stuck => &mut self.stuck,
+        }
+    }
 }
 
 pub(super) struct Pool {
@@ -195,14 +229,24 @@ impl Pool {
             }
             state.live += 1;
         }
-        let permit = WorkerPermit { pool: self.clone(), late: false };
+        let permit = WorkerPermit { pool: self.clone(), role: Role::Worker };
         self.threads.run(ThreadKind::Task, Box::new(move || permit.work()));
     }
 
-    fn count_stuck(&self) {
+    fn count_stuck(&self, former: Role) {
         let mut state = self.state();
-        state.live -= 1;
+        *state.count_of(former) -= 1;
         state.stuck += 1;
+    }
+
+    /// Returns false at the limit.
+    fn count_detached(&self) -> bool {
+        let mut state = self.state();
+        let has_room = state.detached < MAX_DETACHED;
+        if has_room {
+            (state.live, state.detached) = (state.live - 1, state.detached + 1);
+        }
+        has_room
     }
 
     /// Waits for the next turn; `None` if the thread must exit.
@@ -236,17 +280,15 @@ impl Pool {
 /// A thread's permit in the pool. It is released when the thread exits or fails to start.
 struct WorkerPermit {
     pool: Arc<Pool>,
-    /// The thread was counted as stuck and has returned.
-    late: bool,
+    role: Role,
 }
 
 impl WorkerPermit {
     fn work(mut self) {
-        while let Some(job) = self.pool.next() {
-            if !job.turn.run(&self.pool.env) {
-                self.late = true;
-                return;
-            }
+        while self.role == Role::Worker
+            && let Some(job) = self.pool.next()
+        {
+            self.role = job.turn.run(&self.pool.env);
         }
     }
 }
@@ -255,11 +297,10 @@ impl Drop for WorkerPermit {
     fn drop(&mut self) {
         let orphaned = {
             let mut state = self.pool.state();
-            if self.late {
-                state.stuck -= 1;
+            *state.count_of(self.role) -= 1;
+            if self.role != Role::Worker {
                 return;
             }
-            state.live -= 1;
             // The last thread failed to start, so queued turns would never run.
             if state.live == 0 { std::mem::take(&mut state.queue) } else { VecDeque::new() }
         };

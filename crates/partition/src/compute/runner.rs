@@ -7,18 +7,24 @@ use super::Registry;
 use super::execute::{Counters, execute, failed};
 use super::overlay::Overlay;
 use super::pool::{DeadlineCheck, Environment, Pool, Turn};
+use crate::operations::user_code::FirstOutcomes;
 use crate::{SlotView, TaskCall, TaskOutcome, TaskRunner};
+use futures::FutureExt;
 use keystead_base::clock::{ThreadKind, Threads, run_on, sleep, spawn};
 use keystead_base::error::{Code, Error};
+use keystead_base::planted::{SLOW_CALL, slow_call};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
+/// A call that has run this long no longer holds up its partition.
+const DETACH_AFTER: Duration = Duration::from_millis(5);
+
 /// Limits of the runner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunnerConfig {
-    /// Threads that run tasks, stuck ones not counted. Default: 2.
+    /// Threads that run tasks, not counting those in slow or stuck calls. Default: 2.
     pub threads: usize,
     /// At this many stuck threads, further calls fail with `Overloaded`. Default: 8.
     pub max_stuck: usize,
@@ -74,7 +80,14 @@ impl ThreadPoolRunner {
         }
     }
 
-    async fn run_inline(&self, view: Arc<dyn SlotView>, calls: Vec<TaskCall>) -> Vec<TaskOutcome> {
+    async fn run_inline(
+        &self,
+        view: Arc<dyn SlotView>,
+        mut calls: Vec<TaskCall>,
+        may_detach: &[bool],
+    ) -> FirstOutcomes {
+        let slow = may_detach.iter().position(|may| *may && slow_call());
+        calls.truncate(slow.map_or(usize::MAX, |at| at + 1));
         let (env, count) = (self.pool.env.clone(), calls.len());
         let job = move || {
             let mut earlier = Overlay::default();
@@ -86,39 +99,50 @@ impl ThreadPoolRunner {
             };
             calls.into_iter().map(run).collect()
         };
-        match run_on(&self.threads, ThreadKind::Task, job).await {
+        let mut outcomes: Vec<TaskOutcome> = match run_on(&self.threads, ThreadKind::Task, job).await {
             Ok(outcomes) => outcomes,
             Err(error) => (0..count).map(|_| failed(error.clone())).collect(),
-        }
+        };
+        let slow = slow.and_then(|_| outcomes.pop()).map(|outcome| sleep(SLOW_CALL).map(|()| outcome).boxed());
+        FirstOutcomes { outcomes, slow }
     }
 
-    async fn run_pooled(&self, view: Arc<dyn SlotView>, calls: Arc<[TaskCall]>) -> Vec<TaskOutcome> {
+    async fn run_pooled(&self, view: Arc<dyn SlotView>, calls: Arc<[TaskCall]>, may_detach: &[bool]) -> FirstOutcomes {
         let mut outcomes: Vec<TaskOutcome> = Vec::with_capacity(calls.len());
         let mut earlier = Overlay::default();
         while outcomes.len() < calls.len() {
             let first = outcomes.len();
             let turn = Arc::new(Turn::new(view.clone(), calls.clone(), first, earlier.clone()));
-            let ended = match self.pool.submit(turn.clone()) {
-                Ok(done) => Watch::new(turn.clone(), self.pool.clone(), done).ended().await,
-                Err(error) => Ended::Refused(error),
+            let mut watch = match self.pool.submit(turn.clone()) {
+                Ok(done) => Watch { turn: turn.clone(), pool: self.pool.clone(), done: Some(done) },
+                Err(error) => {
+                    outcomes.resize_with(calls.len(), || failed(error.clone()));
+                    break;
+                }
             };
-            outcomes.append(&mut turn.take_outcomes());
-            match ended {
+            match watch.ended(may_detach).await {
+                Ended::Detached(before) => {
+                    outcomes.extend(before);
+                    return FirstOutcomes { outcomes, slow: Some(watch.last_outcome().boxed()) };
+                }
                 Ended::Overrun(index) => {
+                    outcomes.append(&mut turn.take_outcomes());
                     // The remaining calls go to another thread, which must see the writes so far.
                     outcomes[first..].iter().for_each(|outcome| earlier.absorb(&outcome.writes));
                     outcomes.extend(calls.get(index).map(overrun));
                 }
-                Ended::Done if outcomes.len() == calls.len() => break,
                 Ended::Done => {
-                    let error = Error::new(Code::Overloaded, "no thread is available for the task");
-                    outcomes.resize_with(calls.len(), || failed(error.clone()));
+                    outcomes.append(&mut turn.take_outcomes());
+                    outcomes.resize_with(calls.len(), no_thread);
                 }
-                Ended::Refused(error) => outcomes.resize_with(calls.len(), || failed(error.clone())),
             }
         }
-        outcomes
+        FirstOutcomes { outcomes, slow: None }
     }
+}
+
+fn no_thread() -> TaskOutcome {
+    failed(Error::new(Code::Overloaded, "no thread is available for the task"))
 }
 
 fn overrun(call: &TaskCall) -> TaskOutcome {
@@ -130,10 +154,19 @@ fn overrun(call: &TaskCall) -> TaskOutcome {
 #[async_trait::async_trait]
 impl TaskRunner for ThreadPoolRunner {
     async fn run(&self, view: Arc<dyn SlotView>, calls: Vec<TaskCall>) -> Vec<TaskOutcome> {
+        self.run_until_slow(view, calls, &[]).await.outcomes
+    }
+
+    async fn run_until_slow(
+        &self,
+        view: Arc<dyn SlotView>,
+        calls: Vec<TaskCall>,
+        may_detach: &[bool],
+    ) -> FirstOutcomes {
         if self.threads.inline() {
-            return self.run_inline(view, calls).await;
+            return self.run_inline(view, calls, may_detach).await;
         }
-        self.run_pooled(view, calls.into()).await
+        self.run_pooled(view, calls.into(), may_detach).await
     }
 
     fn names(&self) -> Vec<String> {
@@ -161,8 +194,8 @@ enum Ended {
     Done,
     /// A call overran; the turn's thread is stuck.
     Overrun(usize),
-    /// The pool rejected it.
-    Refused(Error),
+    /// A slow call runs on; with the outcomes before it.
+    Detached(Vec<TaskOutcome>),
 }
 
 /// Waits for a turn. If the waiting future is dropped, deadline checks continue in the background, so that a stuck
@@ -174,15 +207,20 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(turn: Arc<Turn>, pool: Arc<Pool>, done: oneshot::Receiver<()>) -> Self {
-        Watch { turn, pool, done: Some(done) }
+    async fn ended(&mut self, may_detach: &[bool]) -> Ended {
+        let Some(done) = self.done.as_mut() else { return Ended::Done };
+        let ended = watch(&self.turn, &self.pool, done, may_detach).await;
+        self.done.take_if(|_| !matches!(ended, Ended::Detached(_)));
+        ended
     }
 
-    async fn ended(mut self) -> Ended {
-        let Some(done) = self.done.as_mut() else { return Ended::Done };
-        let ended = watch(&self.turn, &self.pool, done).await;
-        self.done = None;
-        ended
+    /// The outcome of a detached call.
+    async fn last_outcome(mut self) -> TaskOutcome {
+        match self.ended(&[]).await {
+            Ended::Overrun(index) => self.turn.calls.get(index).map(overrun),
+            _ => self.turn.take_outcomes().pop(),
+        }
+        .unwrap_or_else(no_thread)
     }
 }
 
@@ -193,16 +231,16 @@ impl Drop for Watch {
         // Without a runtime the process is ending.
         if tokio::runtime::Handle::try_current().is_ok() {
             let (turn, pool) = (self.turn.clone(), self.pool.clone());
-            drop(spawn(async move { watch(&turn, &pool, &mut done).await }));
+            drop(spawn(async move { watch(&turn, &pool, &mut done, &[]).await }));
         }
     }
 }
 
-async fn watch(turn: &Turn, pool: &Arc<Pool>, done: &mut oneshot::Receiver<()>) -> Ended {
+async fn watch(turn: &Turn, pool: &Arc<Pool>, done: &mut oneshot::Receiver<()>, may_detach: &[bool]) -> Ended {
     const SHORTEST: Duration = Duration::from_millis(1);
     let deadlines = turn.calls.iter().skip(turn.first).map(|call| call.deadline);
     let at_most = deadlines.min().unwrap_or(SHORTEST).max(SHORTEST);
-    let mut wait = at_most;
+    let mut wait = at_most.min(DETACH_AFTER);
     loop {
         tokio::select! {
             biased;
@@ -211,7 +249,14 @@ async fn watch(turn: &Turn, pool: &Arc<Pool>, done: &mut oneshot::Receiver<()>) 
             () = sleep(wait) => {}
         }
         match turn.check_deadline(pool, at_most) {
-            DeadlineCheck::Wait(remaining) => wait = remaining.max(SHORTEST),
+            DeadlineCheck::Wait(remaining) if may_detach.is_empty() => wait = remaining.max(SHORTEST),
+            DeadlineCheck::Wait(remaining) => {
+                if let Some(before) = turn.detach(pool, DETACH_AFTER, may_detach) {
+                    pool.fill_up();
+                    return Ended::Detached(before);
+                }
+                wait = remaining.clamp(SHORTEST, DETACH_AFTER / 2);
+            }
             DeadlineCheck::Overrun(index) => {
                 pool.env.counters.overruns.fetch_add(1, Ordering::Relaxed);
                 pool.fill_up();

@@ -40,6 +40,9 @@ pub struct HeatReading {
 pub struct Heat {
     commands: AtomicU64,
     refused: AtomicU64,
+    busy_us: AtomicU64,
+    /// When the busy time was last read, its total then, and the share since the reading before.
+    busy: Mutex<Option<(Instant, u64, u32)>>,
     spans: Mutex<Spans>,
 }
 
@@ -57,6 +60,23 @@ impl Heat {
     /// Records a command that was rejected because the mailbox was full.
     pub fn refused(&self) {
         self.refused.fetch_add(1, Relaxed);
+    }
+
+    /// Records the duration of a turn.
+    pub(crate) fn add_busy(&self, time: Duration) {
+        self.busy_us.fetch_add(time.as_micros() as u64, Relaxed);
+    }
+
+    /// The share of time spent in turns, in percent, between the last two readings that were a second or more apart.
+    pub(crate) fn busy_percent(&self, now: Instant) -> u32 {
+        let (total, mut last) = (self.busy_us.load(Relaxed), self.busy.lock().unwrap_or_else(PoisonError::into_inner));
+        let (at, before, percent) = last.get_or_insert((now, total, 0));
+        let span = now.saturating_duration_since(*at);
+        if span >= Duration::from_secs(1) {
+            *percent = (total.saturating_sub(*before) * 100 / span.as_micros() as u64).min(100) as u32;
+            (*at, *before) = (now, total);
+        }
+        *percent
     }
 
     fn sample(&self, now: Instant, number: u64, drawn: u64, footprint: Footprint<'_>) {

@@ -253,6 +253,11 @@ impl Executor {
         self.heat.read(Instant::now())
     }
 
+    /// The recent share of time that went into turns, in percent.
+    pub fn busy_percent(&self) -> u32 {
+        self.heat.busy_percent(Instant::now())
+    }
+
     fn full(&self) -> Error {
         self.heat.refused();
         Error::new(Code::Overloaded, "the partition's mailbox is full")

@@ -80,7 +80,7 @@ pub(super) enum Ended {
 pub(super) struct Run {
     pub(super) group: Arc<Group>,
     pub(super) confirmer: Arc<Confirmer>,
-    pacer: Arc<Pacer>,
+    pub(super) pacer: Arc<Pacer>,
     _led: LeaderGuard,
     /// The permit for the next batch.
     pub(super) permit: Option<Permit>,
@@ -249,6 +249,7 @@ impl Run {
                         return Ended::LeadershipLost;
                     }
                 }
+                () = self.transactions.slow.next(), if self.transactions.slow.is_running() => {}
                 permit = acquired(&mut self.pending_permit), if self.pending_permit.is_some() => {
                     self.pending_permit = None;
                     self.permit = Some(permit);
@@ -294,9 +295,11 @@ impl Run {
         jobs: VecDeque<BoxedJob>,
         backlog: &mut VecDeque<BoxedJob>,
     ) -> std::result::Result<(), Ended> {
+        let began = Instant::now();
         for job in self.take_turn(jobs).await?.into_iter().rev() {
             backlog.push_front(job);
         }
+        self.heat.add_busy(began.elapsed());
         Ok(())
     }
 

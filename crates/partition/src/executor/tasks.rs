@@ -1,18 +1,21 @@
 //! Executes the consecutive tasks of a turn as a group, each seeing the writes of those before it, and records them as
 //! if each had run alone. If a task is rolled back afterwards (cancelled or refused), the tasks that may have seen its
-//! writes run again.
+//! writes run again. A slow task ends its group, and runs on beside the executor.
 
 use super::super::entry::{RemovalCause, RowWrite};
 use super::super::operations;
 use super::super::rows;
+use super::record::Recorded;
 use super::run::{Ended, Run};
+use super::transactions::Finished;
 use super::turn::{Turn, slot_of};
 use super::{BoxedJob, QueuedJob, count};
-use crate::operations::user_code::{TaskCall, TaskOutcome};
+use crate::operations::user_code::{FirstOutcomes, TaskCall, TaskOutcome};
 use crate::state::expiry::expires_at;
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::redis::RedisBatch;
 use keystead_base::types::{MapDescriptor, Op, Operation, ReplyBody, SessionId, Slot, StoredValue};
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
@@ -77,7 +80,9 @@ impl Run {
         self.permit = None;
         let calls: Vec<TaskCall> = group.jobs.iter().filter_map(|job| self.task_call(job)).collect();
         let tasks = self.tasks.clone();
-        let mut running = tasks.run(Arc::new(self.view.clone()), calls);
+        let may_detach =
+            Vec::from_iter(calls.iter().map(|call| call.last_slot.is_none() && self.may_detach(&[call.slot])));
+        let mut running = tasks.run_until_slow(Arc::new(self.view.clone()), calls, &may_detach);
         let (mut leadership, term) = (self.group.leadership(), self.term);
         let mut deposed = pin!(async move { drop(leadership.wait_for(|now| !now.is_me || now.term != term).await) });
         let mut failed = false;
@@ -93,7 +98,7 @@ impl Run {
             }
         };
         drop(running);
-        let Some(outcomes) = outcomes.filter(|_| !failed) else {
+        let Some(FirstOutcomes { outcomes, slow }) = outcomes.filter(|_| !failed) else {
             let turned = std::mem::take(turn);
             let waiting = turned.waiting.into_iter().chain(turned.reads).map(|waiting| waiting.job);
             self.unexecuted.extend(waiting.chain(group.jobs).chain(std::mem::take(rest)));
@@ -103,20 +108,28 @@ impl Run {
             self.settle_ready();
             return Err(Ended::LeadershipLost);
         };
-        let later = self.record_task_outcomes(turn, group.jobs.into_iter().zip(outcomes));
-        for job in later.into_iter().rev() {
+        let mut jobs = group.jobs.into_iter();
+        let ran = outcomes.into_iter().zip(jobs.by_ref()).map(|(outcome, job)| (job, outcome));
+        let (mut later, undone) = self.record_task_outcomes(turn, ran);
+        if let Some((slow, job)) = slow.and_then(|slow| Some((slow, jobs.next()?))) {
+            match slot_of(&job) {
+                slot if undone.contains(&slot) => later.push(job),
+                slot => self.detach(turn, job, vec![slot], slow.map(Finished::Task).boxed()),
+            }
+        }
+        for job in later.into_iter().chain(jobs).rev() {
             rest.push_front(job);
         }
         Ok(())
     }
 
     /// Records the tasks' outcomes in order. Returns the tasks that must run again, because they may have seen
-    /// rolled-back writes or the turn is full.
+    /// rolled-back writes or the turn is full, and the slots of those writes.
     fn record_task_outcomes(
         &mut self,
         turn: &mut Turn,
         ran: impl Iterator<Item = (BoxedJob, TaskOutcome)>,
-    ) -> Vec<BoxedJob> {
+    ) -> (Vec<BoxedJob>, BTreeSet<Slot>) {
         let mut later = Vec::new();
         // Slots in which a task may have seen rolled-back writes.
         let mut undone: BTreeSet<Slot> = BTreeSet::new();
@@ -130,24 +143,27 @@ impl Run {
                 later.push(job);
                 continue;
             }
-            // Its previous write was in the group, too, and may have been refused meanwhile.
-            let Some(job) = self.admit(turn, &TaskGroup::default(), job) else {
-                undone.extend(wrote);
-                continue;
-            };
-            count(&self.stats.tasks);
-            let mut limited = Vec::new();
-            let (body, writes) = match self.is_cancelled(&job) {
-                true => (Err(cancelled("while it ran; its writes are undone")), Vec::new()),
-                false => self.task_writes(outcome, &mut limited),
-            };
-            let recorded = self.record(turn, job, body, writes, &limited);
+            let recorded = self.record_task(turn, job, outcome);
             if !recorded.accepted {
                 undone.extend(wrote);
             }
             undone.extend(recorded.evicted);
         }
-        later
+        (later, undone)
+    }
+
+    pub(super) fn record_task(&mut self, turn: &mut Turn, job: BoxedJob, outcome: TaskOutcome) -> Recorded {
+        // Its previous write may have been refused while it ran, or its client may have given it up.
+        let Some(job) = self.admit(turn, &TaskGroup::default(), job) else {
+            return Recorded { accepted: false, evicted: Vec::new() };
+        };
+        count(&self.stats.tasks);
+        let mut limited = Vec::new();
+        let (body, writes) = match self.is_cancelled(&job) {
+            true => (Err(cancelled("while it ran; its writes are undone")), Vec::new()),
+            false => self.task_writes(outcome, &mut limited),
+        };
+        self.record(turn, job, body, writes, &limited)
     }
 
     fn task_call(&self, job: &QueuedJob) -> Option<TaskCall> {
@@ -172,7 +188,7 @@ impl Run {
     }
 
     pub(super) fn is_cancelled(&self, job: &QueuedJob) -> bool {
-        job.request.op.task_id().is_some_and(|id| self.cancelled.contains(id))
+        job.request.op.task_id().is_some_and(|id| id != RedisBatch::DEFERRING && self.cancelled.contains(id))
     }
 
     /// A task's writes as rows; `limited` gets the maps with limits among those it wrote to.

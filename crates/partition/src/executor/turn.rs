@@ -40,6 +40,8 @@ pub(super) struct Turn {
     /// The own rows of pipelines, which bypass the overlay, and who waits for them.
     pub(super) steps: Writes,
     pub(super) committers: Vec<Waiter>,
+    /// Whether a slow call has been detached, which ends the turn.
+    pub(super) has_detached: bool,
 }
 
 impl Turn {
@@ -93,11 +95,16 @@ impl Run {
         self.sweep_pages(&mut turn);
         self.tend_transactions(&mut turn);
         self.tend_repartition(&mut turn);
+        self.record_slow_calls(&mut turn);
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
             self.put(&mut turn, write);
         }
         let mut group = TaskGroup::default();
-        while turn.bytes < self.config.max_batch_bytes && self.repartition.is_open() && self.resume_in_turn(&mut jobs) {
+        while turn.bytes < self.config.max_batch_bytes
+            && !turn.has_detached
+            && self.repartition.is_open()
+            && self.resume_in_turn(&mut jobs)
+        {
             let Some(job) = jobs.pop_front() else { break };
             if job.reply.is_closed() {
                 continue;

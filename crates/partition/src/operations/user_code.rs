@@ -2,6 +2,7 @@
 //! network or log threads. It sees only its slot or, as a partition task, its partition.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{MapDescriptor, Slot, StoredValue, TaskPayload, Value, affinity_of, slot_of};
 use std::sync::Arc;
@@ -132,12 +133,32 @@ pub struct TaskOutcome {
     pub writes: Vec<TaskWrite>,
 }
 
+/// The result of [`TaskRunner::run_until_slow`].
+#[doc(hidden)]
+pub struct FirstOutcomes {
+    /// Those of the first calls.
+    pub outcomes: Vec<TaskOutcome>,
+    /// The next call, if it is still running. The calls after it have not begun.
+    pub slow: Option<BoxFuture<'static, TaskOutcome>>,
+}
+
 /// Runs user code on threads of its own.
 #[async_trait::async_trait]
 pub trait TaskRunner: Send + Sync + 'static {
     /// Runs the calls one after the other: each sees the writes of those before it. Never fails
     /// as a whole; an overrun or a panic is that call's outcome, and the others still run.
     async fn run(&self, view: Arc<dyn SlotView>, calls: Vec<TaskCall>) -> Vec<TaskOutcome>;
+
+    /// As [`TaskRunner::run`], but may return during a slow call, if `may_detach` is true at that call's position.
+    #[doc(hidden)]
+    async fn run_until_slow(
+        &self,
+        view: Arc<dyn SlotView>,
+        calls: Vec<TaskCall>,
+        _may_detach: &[bool],
+    ) -> FirstOutcomes {
+        FirstOutcomes { outcomes: self.run(view, calls).await, slow: None }
+    }
 
     /// The registered names, sorted.
     fn names(&self) -> Vec<String>;

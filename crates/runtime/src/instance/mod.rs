@@ -117,6 +117,7 @@ pub(super) async fn run(pipeline: Arc<Launched>, shard: u32, port: ShardPort) {
 impl Instance {
     /// Restores the stages, splits and sinks of this shard, and returns their tasks.
     async fn load(&self) -> Result<Vec<BoxFuture<'_, Result<(), Stop>>>, Stop> {
+        self.gate.enroll(&self.pipeline.env).await?;
         // An earlier instance in this run may have a commit in flight. Commits are applied in order, so after this
         // empty one the rows no longer change by themselves.
         self.commit(Commit::default()).await?;

@@ -14,6 +14,7 @@ use crate::stored::CutRow;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::planted::{Bug, planted};
 use keystead_meta::MetaView;
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::RowKey;
@@ -207,6 +208,21 @@ impl Gate {
         // A cut whose caller gave up may have stored a higher epoch than the one here.
         self.port.commit(Commit::default()).await?;
         self.store(CutRow { epoch: CutRow::load(&self.port.rows, &self.layout)?.epoch, ..cut }).await
+    }
+
+    /// Lets a shard without a [`CutRow`] start. Its pipeline is either new, or has been cancelled and its rows deleted,
+    /// which only current metadata can tell.
+    pub async fn enroll(&self, env: &Env) -> Result<()> {
+        if CutRow::exists(&self.port.rows, &self.layout) || planted(Bug::RestartCancelled) {
+            return Ok(());
+        }
+        env.cluster.refresh().await?;
+        let _alone = self.order.write().await;
+        self.port.commit(Commit::default()).await?;
+        if env.cluster.view().extensions.pipelines.is_cancelled(self.layout.id(0)) {
+            return Err(Error::new(Code::NotReady, "the pipeline has been cancelled"));
+        }
+        self.store(CutRow::load(&self.port.rows, &self.layout)?).await
     }
 
     async fn store(&self, cut: CutRow) -> Result<()> {

@@ -11,9 +11,9 @@ use super::{Bootstrap, REQUEST_TIMEOUT, is_permanent};
 use crate::cluster::wire::{Hello, kind};
 use futures::future::join_all;
 use keystead_base::clock;
-use keystead_base::config::DEFAULT_PARTITIONS;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GridId, GroupId, NodeId};
+use keystead_meta::partitions::count_for_peers;
 use keystead_meta::{BootstrapPeer, BootstrapRecord, founder_list};
 use keystead_net::peer::Lane;
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,12 +81,19 @@ impl Bootstrap {
         }
     }
 
+    /// Whether the grid that is being created chooses its number of partitions, because no founder was given one.
+    pub(crate) fn is_count_automatic(&self, record: &BootstrapRecord) -> bool {
+        self.settings.partitions.is_none()
+            && plan::requested_partitions(&self.progress().founders) == Ok(None)
+            && record.partitions == count_for_peers(record.founders.len() as u32)
+    }
+
     fn report_partitions(&self, record: &BootstrapRecord) {
         if let Some(requested) = self.settings.partitions.filter(|requested| *requested != record.partitions) {
             tracing::warn!(
                 name = %self.settings.name,
-                "the option partitions = {requested} has no effect: the grid has {} partitions, fixed when it was \
-                 created; leave the option out",
+                "the option partitions = {requested} has no effect: the grid was created with {} partitions; leave the \
+                 option out, and use `keystead repartition`",
                 record.partitions
             );
         }
@@ -300,7 +307,8 @@ impl Bootstrap {
             zone: hello.zone.clone(),
             weight: hello.weight,
         };
-        let default = if founders.iter().any(is_legacy) { LEGACY_PARTITIONS } else { DEFAULT_PARTITIONS };
+        let default =
+            if founders.iter().any(is_legacy) { LEGACY_PARTITIONS } else { count_for_peers(founders.len() as u32) };
         BootstrapRecord {
             grid: GridId((u128::from(self.random.next_u64()) << 64) | u128::from(self.random.next_u64())),
             founders: founders.iter().map(founder).collect(),

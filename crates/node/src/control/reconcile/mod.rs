@@ -8,6 +8,7 @@ mod voters;
 
 use super::meta_store::MetaStore;
 use super::movement::Movement;
+use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::directory::Directory;
 use crate::replicas::hosting::{Hosted, Hosting};
 use futures::StreamExt;
@@ -44,6 +45,8 @@ const MAX_CONCURRENT: usize = 16;
 pub struct Reconciler {
     /// This node's view of the grid.
     pub directory: Arc<Directory>,
+    /// How the grid was created.
+    pub bootstrap: Arc<Bootstrap>,
     /// The node's replicas.
     pub hosting: Arc<Hosting>,
     /// The cluster metadata.
@@ -235,9 +238,12 @@ impl Reconciler {
 
     async fn write_bootstrap_rows(&self) -> Result<()> {
         let Some(record) = self.directory.record() else { return Ok(()) };
-        let rows = meta::bootstrap_rows(&record)?.into_iter();
+        let mut rows = meta::bootstrap_rows(&record)?;
+        if self.bootstrap.is_count_automatic(&record) {
+            meta::partitions::mark_automatic(&mut rows)?;
+        }
         let absent = |(key, value)| RowChange { key, condition: Condition::Absent, value: Some(value) };
-        self.meta_store.write(rows.map(absent).collect()).await
+        self.meta_store.write(rows.into_iter().map(absent).collect()).await
     }
 
     /// One step on a partition's leader: marks the partition as formed, and adds missing replicas.

@@ -11,6 +11,7 @@ use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::flow::FlowControl;
+use keystead_base::flow::RunQueueProbe;
 use keystead_base::types::{GroupId, ReplicaId};
 use keystead_net::peer::PeerTransport;
 use keystead_partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer};
@@ -304,10 +305,13 @@ impl Hosting {
     /// the future is dropped.
     pub async fn run_ticks(&self) {
         let mut pause = TICK_INTERVAL;
+        // A simulation must not depend on the machine's load.
+        let mut probe = (!self.parts.ports.threads.inline()).then(RunQueueProbe::open).flatten();
         loop {
             let due = Instant::now() + pause;
             clock::sleep_until(due).await;
             self.flow.on_tick(due.elapsed());
+            probe = probe.and_then(|probe| self.flow.monitor.sample_run_queue(probe));
             let awake = self.awake();
             let all_parked = awake.iter().all(|(group, _)| *group == GroupId::META);
             pause = if all_parked { IDLE_TICK } else { TICK_INTERVAL };

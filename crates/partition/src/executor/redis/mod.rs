@@ -2,19 +2,21 @@
 //! unit in it succeeds or fails alone.
 //!
 //! A unit first runs here with a small budget. If it needs more, needs the disk, or is a script, it runs again on
-//! another thread while the executor waits, so that Raft's threads are never held up.
+//! [another thread](elsewhere), so that Raft's threads are never held up.
 //!
 //! A unit may need a locked slot or another partition. A batch for a whole partition *defers* it, and the later units of
 //! its slot, by empty answers, so that other connections are not held up. Any other batch keeps its order: it ends
 //! there, or if the unit is its first, it waits or becomes a [transaction](spanning).
 
 mod ahead;
+mod elsewhere;
 mod guesses;
 mod pages;
 mod spanning;
 mod unit;
 
 pub(super) use ahead::{HotPages, rows_ahead};
+pub(super) use elsewhere::SlowUnit;
 pub(super) use guesses::Recent;
 pub(super) use pages::{Collections, ORPHANS, OWNERS, PAGE_TABLE, weight_of};
 pub(super) use spanning::Spanning;
@@ -25,18 +27,17 @@ use super::BoxedJob;
 use super::direct::DirectReader;
 use super::run::{Ended, Run};
 use super::transactions::Work;
-use super::turn::Turn;
+use super::turn::{Turn, slot_of};
 use crate::entry::RowWrite;
 use crate::operations::mirror;
 use crate::{View, rows};
 use bytes::Bytes;
-use futures::StreamExt;
-use keystead_base::clock::{self, Instant, ThreadKind, run_on};
+use elsewhere::{Elsewhere, Running, Uses};
+use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::redis::{RedisBatch, Scope};
 use keystead_base::types::{Eviction, KeyCodec, MapDescriptor, Operation, ReplyBody, Slot, redis};
 use keystead_resp::Environment;
-use keystead_resp::limits::{MAX_READ_BYTES, MAX_UNIT_BYTES};
+use keystead_resp::limits::MAX_UNIT_BYTES;
 use keystead_resp::unit::{Answer, Unit, VERSION, VERSION_WITH_DATABASE};
 use keystead_transactions::{Appended, Needs, Writes, stored};
 use pages::Paged;
@@ -44,9 +45,8 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
-use std::pin::pin;
 use std::time::Duration;
-use unit::{BUSY, Database, Executed, Interrupt, OVER_BUDGET, too_slow};
+use unit::{Database, Executed, OVER_BUDGET};
 
 /// Bytes that a unit may read on the executor's thread.
 const INLINE_BUDGET: usize = 256 << 10;
@@ -61,6 +61,18 @@ struct Local<'a> {
     view: &'a View,
     slots: &'a RangeInclusive<u16>,
     direct: &'a DirectReader,
+    /// Set on another thread, where the unit may outlast its turn.
+    uses: Option<&'a Uses>,
+}
+
+/// How far a batch has got in a turn.
+enum Batch {
+    /// The answers to one or more of the first units.
+    Answered(Vec<u8>),
+    /// The first unit needs a transaction.
+    Spans,
+    /// The first unit is still running.
+    Slow(Running),
 }
 
 /// How far a unit has got within the [`Local`] slots.
@@ -74,7 +86,7 @@ enum Tried {
 
 impl Local<'_> {
     fn has(&self, slot: Slot) -> bool {
-        self.slots.contains(&slot.0) && !self.direct.is_locked(slot)
+        self.uses.is_some_and(|uses| uses.note(slot)) || self.slots.contains(&slot.0) && !self.direct.is_locked(slot)
     }
 
     fn execute(&self, database: Database, environment: &Environment, unit: &Unit) -> Tried {
@@ -114,22 +126,21 @@ impl Run {
                 return Ok(());
             }
         };
-        let defers = matches!(&job.request.op, Operation::Redis(RedisBatch { scope: Scope::Slots(first, last), .. }) if first < last);
-        let first = units.first().and_then(|unit| unit.slot).map(Slot);
-        if let Some(slot) = first.filter(|slot| !defers && self.direct.is_locked(*slot)) {
-            self.park(job, Needs::Slots(vec![slot]));
+        let defers = matches!(&job.request.op, Operation::Redis(batch) if batch.defers());
+        let first = units.first().and_then(|unit| unit.slot).map_or_else(|| slot_of(&job), Slot);
+        if !defers && self.direct.is_locked(first) {
+            self.park(job, Needs::Slots(vec![first]));
             return Ok(());
         }
-        match self.execute_units(turn, &map, (&slots, defers), &units).await {
-            Ok(Some(replies)) => {
-                drop(self.record(turn, job, Ok(ReplyBody::Task(redis::payload(replies))), Vec::new(), &[]))
+        match self.execute_units(turn, &map, (&slots, first, defers), &units).await {
+            Ok(Batch::Answered(replies)) => self.record_replies(turn, job, replies),
+            Ok(Batch::Spans) => {
+                let map = map.into_owned();
+                self.coordinate_units(job, map, units);
             }
-            Ok(None) => {
-                let (threads, limit, seed) =
-                    (self.replica.threads.clone(), self.config.task_deadline, self.random.next_u64());
-                let (map, units, recent) = (map.into_owned(), units.into(), self.transactions.recent_scripts.clone());
-                let work = Work::Redis(Spanning { map, units, recent, threads, limit, seed });
-                self.coordinate(job, work);
+            Ok(Batch::Slow(running)) => {
+                let map = map.into_owned();
+                self.detach_unit(turn, job, (map, units), running);
             }
             Err(ended) => {
                 let turned = std::mem::take(turn);
@@ -173,14 +184,14 @@ impl Run {
         Ok((map, units))
     }
 
-    /// Returns the answers to the first units; `None` if the very first needs a transaction.
+    /// `first` is the slot at which the batch waits for a lock, unless it `defers`.
     async fn execute_units(
         &mut self,
         turn: &mut Turn,
         map: &MapDescriptor,
-        (slots, defers): (&RangeInclusive<u16>, bool),
+        (slots, first, defers): (&RangeInclusive<u16>, Slot, bool),
         units: &[Unit],
-    ) -> std::result::Result<Option<Vec<u8>>, Ended> {
+    ) -> std::result::Result<Batch, Ended> {
         let mut replies = Vec::with_capacity(1 + 8 * units.len());
         replies.push(VERSION);
         let (database, mut spent, mut waited) = (Database::of(map), 0, Duration::ZERO);
@@ -192,82 +203,65 @@ impl Run {
             }
             let (now_ms, revision, seed) = (self.view.now_ms(), self.revision, self.random.next_u64());
             let environment = Environment { now_ms, revision, seed, budget: INLINE_BUDGET, interrupt: None };
-            let local = Local { view: &self.view, slots, direct: &self.direct };
+            let local = Local { view: &self.view, slots, direct: &self.direct, uses: None };
             let mut tried = local.execute(database, &environment, unit);
             if matches!(tried, Tried::TooHeavy) {
                 tried = Tried::Spans;
                 if unit.keys().iter().all(|key| local.has(Slot(keystead_resp::slot_of(key)))) {
                     let began = Instant::now();
-                    tried =
-                        Box::pin(self.execute_elsewhere(database, slots.clone(), environment, unit.clone())).await?;
+                    let alone = (at == 0 && !defers).then_some(first);
+                    match Box::pin(self.execute_elsewhere((database, slots), environment, unit, alone)).await? {
+                        Elsewhere::Ended(ended) => tried = ended,
+                        Elsewhere::Running(running) => return Ok(Batch::Slow(running)),
+                    }
                     waited += began.elapsed();
                 }
             }
-            let mut executed = match tried {
+            let executed = match tried {
                 Tried::Done(executed) => executed,
                 Tried::TooHeavy => Executed::refusal(OVER_BUDGET),
                 Tried::Spans if defers => {
                     deferred.insert(unit.slot);
                     Executed::default()
                 }
-                Tried::Spans => return Ok((at > 0).then_some(replies)),
+                Tried::Spans if at == 0 => return Ok(Batch::Spans),
+                Tried::Spans => break,
             };
-            if map.options.eviction != Eviction::None {
-                unit.keys().iter().for_each(|key| self.note_read(map, &database.row(key)));
-            }
-            if let Err(error) = self.put_redis_writes(turn, map, executed.writes) {
-                executed.answer = Answer::error(error_text(&error));
-            }
-            executed.answer.encode(&mut replies);
             spent += executed.spent;
+            self.settle_unit(turn, (map, unit), executed, &mut replies);
             let is_full = turn.bytes >= self.config.max_batch_bytes || replies.len() >= BATCH_REPLY_BYTES;
             if is_full || spent >= BATCH_BUDGET || waited >= BATCH_TIME {
                 break;
             }
         }
-        Ok(Some(replies))
+        Ok(Batch::Answered(replies))
     }
 
-    /// Runs a unit on its own thread, and handles the outcomes of earlier batches meanwhile.
-    async fn execute_elsewhere(
+    /// Adds a unit's writes to the turn, and its answer to the replies.
+    fn settle_unit(
         &mut self,
-        database: Database,
-        slots: RangeInclusive<u16>,
-        environment: Environment,
-        unit: Unit,
-    ) -> std::result::Result<Tried, Ended> {
-        let Some((interrupt, running)) = Interrupt::new() else { return Ok(Tried::Done(Executed::refusal(BUSY))) };
-        // Release the permit, so that other partitions' batches are not delayed.
-        self.permit = None;
-        let environment = Environment { budget: MAX_READ_BYTES, interrupt: Some(interrupt.0.clone()), ..environment };
-        let (view, direct) = (self.view.clone(), self.direct.clone());
-        let job = move || {
-            let _running = running;
-            Local { view: &view, slots: &slots, direct: &direct }.execute(database, &environment, &unit)
-        };
-        let (threads, limit) = (self.replica.threads.clone(), self.config.task_deadline);
-        let mut outcome = pin!(clock::timeout(limit, run_on(&threads, ThreadKind::Task, job)));
-        let (mut leadership, term) = (self.group.leadership(), self.term);
-        let mut deposed = pin!(async move { drop(leadership.wait_for(|now| !now.is_me || now.term != term).await) });
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut deposed => {
-                    self.settle_ready();
-                    return Err(Ended::LeadershipLost);
-                }
-                outcome = &mut outcome => return Ok(match outcome {
-                    Ok(Ok(tried)) => tried,
-                    Ok(Err(error)) => Tried::Done(Executed::refusal(error_text(&error))),
-                    Err(_) => Tried::Done(Executed::refusal(too_slow(limit))),
-                }),
-                Some(verdict) = self.verdicts.next(), if !self.verdicts.is_empty() => {
-                    if !self.settle(verdict) {
-                        return Err(Ended::ProposalFailed);
-                    }
-                }
-            }
+        turn: &mut Turn,
+        (map, unit): (&MapDescriptor, &Unit),
+        executed: Executed,
+        replies: &mut Vec<u8>,
+    ) {
+        if map.options.eviction != Eviction::None {
+            unit.keys().iter().for_each(|key| self.note_read(map, &Database::of(map).row(key)));
         }
+        match self.put_redis_writes(turn, map, executed.writes) {
+            Ok(()) => executed.answer.encode(replies),
+            Err(error) => Answer::error(error_text(&error)).encode(replies),
+        }
+    }
+
+    fn record_replies(&mut self, turn: &mut Turn, job: BoxedJob, replies: Vec<u8>) {
+        self.record(turn, job, Ok(ReplyBody::Task(redis::payload(replies))), Vec::new(), &[]);
+    }
+
+    fn coordinate_units(&mut self, job: BoxedJob, map: MapDescriptor, units: Vec<Unit>) {
+        let (threads, limit, seed) = (self.replica.threads.clone(), self.config.task_deadline, self.random.next_u64());
+        let (units, recent) = (units.into(), self.transactions.recent_scripts.clone());
+        self.coordinate(job, Work::Redis(Spanning { map, units, recent, threads, limit, seed }));
     }
 
     /// Adds a unit's writes to the turn, all under one revision.

@@ -157,6 +157,11 @@ pub(super) fn execute(
 pub(super) struct Interrupt(pub(super) Arc<AtomicBool>);
 
 impl Interrupt {
+    /// Whether a script may be stopped early. Its thread counts as overdue until it notices.
+    pub(super) fn has_spare_threads() -> bool {
+        OVERDUE_THREADS.load(Ordering::Relaxed) < MAX_OVERDUE_THREADS / 2
+    }
+
     /// Both sides, unless too many threads are overdue.
     pub(super) fn new() -> Option<(Interrupt, Running)> {
         let flag = Arc::<AtomicBool>::default();

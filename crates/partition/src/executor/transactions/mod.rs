@@ -6,6 +6,7 @@ mod entries;
 mod home;
 mod marks;
 mod participant;
+mod slow;
 mod snapshots;
 mod tables;
 mod task;
@@ -13,6 +14,7 @@ mod written;
 
 pub(super) use draft::Draft;
 pub(super) use home::Work;
+pub(super) use slow::Finished;
 pub(super) use task::guard;
 
 use super::port::{Commit, Waiter};
@@ -50,6 +52,7 @@ pub(super) struct Transactions {
     pub(super) locks: Locks<Parked>,
     pub(super) written: written::Written,
     pub(super) marks: marks::Marks,
+    pub(super) slow: slow::Slow,
     snapshots: snapshots::Snapshots,
     staged: tables::Staged,
     hot_pages: super::redis::HotPages,
@@ -106,6 +109,7 @@ impl Transactions {
             marks: Default::default(),
             hot_pages: Default::default(),
             recent_scripts: Arc::default(),
+            slow: Default::default(),
             snapshots: Default::default(),
             staged: tables::rebuild(replica)?,
             waiting_stamps: BTreeSet::new(),
@@ -136,8 +140,17 @@ impl Transactions {
         !self.staged.is_empty()
     }
 
+    /// Whether slow calls have finished and may write.
+    #[inline]
+    fn has_slow_results(&self) -> bool {
+        !self.slow.finished.is_empty() && !self.snapshots.is_holding()
+    }
+
     /// How long until the next tick, if there is anything to look after.
     pub(super) fn next_wake(&self) -> Option<Duration> {
+        if self.has_slow_results() {
+            return Some(Duration::ZERO);
+        }
         let next = self.snapshots.next_end().into_iter().chain((!self.is_idle()).then_some(self.next_tick)).min();
         next.map(|next| next.saturating_duration_since(Instant::now()))
     }
@@ -146,7 +159,7 @@ impl Transactions {
     pub(super) fn into_jobs(mut self) -> impl Iterator<Item = BoxedJob> {
         let parked = self.locks.take_waiting().into_iter();
         let parked = parked.filter_map(|parked| if let Parked::Job(job) = parked { Some(job) } else { None });
-        self.attempts.into_values().map(|(job, _)| job).chain(parked)
+        self.attempts.into_values().map(|(job, _)| job).chain(self.slow.jobs.into_values()).chain(parked)
     }
 }
 
@@ -214,7 +227,11 @@ impl Run {
         let previous = job.request.stamp.as_ref().and_then(|stamp| Some((stamp.session, stamp.previous?)));
         let follows =
             previous.is_some_and(|previous| stamps.contains_key(&previous) || waiting_stamps.contains(&previous));
-        match needs_of(&job).filter(|needs| locks.blocks(needs)) {
+        let blocks = |needs: &Needs| match needs {
+            Needs::All if job.request.op.is_read() => self.locks_hold_up_reads(),
+            needs => locks.blocks(needs),
+        };
+        match needs_of(&job).filter(blocks) {
             Some(needs) => self.park(job, needs),
             None if follows => self.park(job, Needs::Slots(Vec::new())),
             None => return Some(job),
@@ -352,8 +369,9 @@ impl Run {
         self.drop_failed_attempts();
         self.expire_staged(turn);
         let links = self.links();
-        let locks = &mut self.transactions.locks;
-        for (claim, held) in locks.all_held().filter(|(_, held)| held.asking.is_none() && held.since + ASK_AFTER <= now)
+        let Transactions { locks, slow, .. } = &mut self.transactions;
+        let is_overdue = |held: &Held| held.asking.is_none() && held.since + ASK_AFTER <= now;
+        for (claim, held) in locks.all_held().filter(|(claim, held)| is_overdue(held) && !slow.jobs.contains_key(claim))
         {
             held.asking = links.as_ref().ok().map(|links| Background::spawn(ask(links.clone(), *claim, held.slots[0])));
         }

@@ -215,7 +215,7 @@ impl Run {
     }
 
     pub(super) fn look(&mut self, turn: &mut Turn, job: BoxedJob, look: Look) {
-        let is_locked = !self.transactions.locks.is_empty();
+        let is_locked = self.locks_hold_up_reads();
         if let Some(needs) = look.snapshot.map_or(is_locked.then_some(Needs::All), |id| self.awaited_by(id)) {
             return self.park(job, needs);
         }

@@ -23,12 +23,12 @@ impl Written {
     }
 
     /// The number that later writes exceed.
-    pub(super) fn count(&mut self) -> u64 {
+    pub(in crate::executor) fn count(&mut self) -> u64 {
         self.last.resize(COUNTERS, 0);
         self.count
     }
 
-    pub(super) fn is_after(&self, slot: Slot, count: u64) -> bool {
+    pub(in crate::executor) fn is_after(&self, slot: Slot, count: u64) -> bool {
         self.last.get(usize::from(slot.0) % COUNTERS).is_none_or(|last| *last > count)
     }
 }

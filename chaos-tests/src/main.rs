@@ -110,6 +110,7 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         "log" => Ok(scenario::log),
         "apart" => Ok(scenario::apart),
         "catch-up" => Ok(scenario::catch_up),
+        "crowd" => Ok(scenario::crowd),
         "damaged-log" => Ok(scenario::damaged_log),
         "slow-joins" => Ok(scenario::slow_joins),
         "idle" => Ok(scenario::idle),
@@ -127,7 +128,7 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         other => match scenario::findings().into_iter().find(|finding| finding.name == other) {
             Some(finding) => Ok(finding.run),
             None => bail!(
-                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, repartition, transactions, views, rotten-log, slow-joins, and findings"
+                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, crowd, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, repartition, transactions, views, rotten-log, slow-joins, and findings"
             ),
         },
     }

@@ -1,10 +1,12 @@
 //! What is simulated: the scenarios that the binary and the tests run.
 
+mod crowd;
 mod findings;
 mod gossip;
 mod grid;
 mod log;
 
+pub use crowd::crowd;
 pub use findings::{Finding, NOT_BUILT, findings};
 pub use gossip::gossip;
 pub use grid::{

@@ -13,7 +13,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::types::{Command, GroupId, Reply};
 use keystead_node::{StreamAnswer, StreamOutcome, StreamReply, spans};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -36,10 +36,6 @@ pub(super) struct InFlight<L: Lane> {
     edge: Edge,
     routed: FuturesUnordered<BoxFuture<'static, (L::Item, usize)>>,
     fast_path: BTreeMap<u64, Open<L::Tag>>,
-    /// How many of those write.
-    writes: usize,
-    /// The replies to gets that did not have to wait.
-    direct: VecDeque<(L::Item, usize)>,
     answers: mpsc::UnboundedReceiver<StreamAnswer>,
     sender: mpsc::UnboundedSender<StreamAnswer>,
     next: u64,
@@ -79,8 +75,6 @@ impl<L: Lane> InFlight<L> {
             edge,
             routed: FuturesUnordered::new(),
             fast_path: BTreeMap::new(),
-            writes: 0,
-            direct: VecDeque::new(),
             answers,
             sender,
             next: 0,
@@ -89,7 +83,7 @@ impl<L: Lane> InFlight<L> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.routed.len() + self.fast_path.len() + self.direct.len()
+        self.routed.len() + self.fast_path.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -102,23 +96,14 @@ impl<L: Lane> InFlight<L> {
             Ok(request) => request,
             Err(error) => return self.route(tag, Err(error), false, Span::none()),
         };
-        let span = spans::streamed(&request);
-        // A get must not pass an earlier write of its stream. A traced one goes to the executor, which tells its partition.
-        if self.writes == 0
-            && span.is_disabled()
-            && self.routed.is_empty()
-            && let Some(reply) = self.edge.get_now(&request)
-        {
-            return self.direct.push_back(item::<L>(&self.edge, &tag, Ok(reply)));
-        }
         let ticket = self.next;
         self.next += 1;
         let is_read = request.op.is_read();
         let timeout = Instant::now() + Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
+        let span = spans::streamed(&request);
         match self.edge.submit_here(request, StreamReply::for_command(ticket, self.sender.clone())) {
             Ok(group) => {
                 spans::place(&span, group);
-                self.writes += usize::from(!is_read);
                 self.fast_path.insert(ticket, Open { tag, is_read, group, timeout, span });
             }
             Err(request) => self.route(tag, Ok(*request), false, span),
@@ -145,9 +130,6 @@ impl<L: Lane> InFlight<L> {
 
     /// Waits for the next reply and its size. Never completes if no request is in flight. Cancel-safe.
     pub(super) async fn next(&mut self) -> (L::Item, usize) {
-        if let Some(item) = self.direct.pop_front() {
-            return item;
-        }
         loop {
             tokio::select! {
                 biased;
@@ -174,17 +156,13 @@ impl<L: Lane> InFlight<L> {
                 return Some(item);
             }
         }
-        self.direct.pop_front().or_else(|| self.routed.next().now_or_never().flatten())
-    }
-
-    fn close(&mut self, ticket: u64) -> Option<Open<L::Tag>> {
-        self.fast_path.remove(&ticket).inspect(|open| self.writes -= usize::from(!open.is_read))
+        self.routed.next().now_or_never().flatten()
     }
 
     /// Converts an executor's result to a reply; `None` if the request was rerouted or has already timed out.
     fn take(&mut self, answered: StreamAnswer) -> Option<(L::Item, usize)> {
         // A request that timed out has already been removed.
-        let open = self.close(answered.ticket)?;
+        let open = self.fast_path.remove(&answered.ticket)?;
         let outcome = match answered.outcome {
             StreamOutcome::Done(reply) => Ok(reply),
             StreamOutcome::Failed(error, _) if is_final(&error) => Err(error),
@@ -208,7 +186,7 @@ impl<L: Lane> InFlight<L> {
         let ticket = self.fast_path.iter().find(|(_, open)| open.timeout <= now).map(|(ticket, _)| *ticket)?;
         // More may be overdue, so check again immediately.
         self.timeout_poll = Box::pin(clock::sleep(Duration::ZERO));
-        let open = self.close(ticket)?;
+        let open = self.fast_path.remove(&ticket)?;
         let error = unanswered(&self.edge, &open, "no answer within the deadline");
         Some(item::<L>(&self.edge, &open.tag, spans::finish(&open.span, Err(error))))
     }

@@ -142,12 +142,6 @@ impl Edge {
         Err(Box::new(request))
     }
 
-    /// See [`GridService::get_now`].
-    fn get_now(&self, request: &Command) -> Option<Reply> {
-        let is_allowed = || needs(&request.op).all(|(role, resource)| self.requester.allows(role, resource));
-        (request.op.is_read() && is_allowed()).then(|| self.service.get_now(request)).flatten()
-    }
-
     /// Checks a response's size against the limit.
     fn check_answer(&self, bytes: usize) -> Result<()> {
         if bytes <= self.limits.max_answer_bytes {

@@ -26,7 +26,7 @@ const MIN_PRUNE_LEN: usize = 1024;
 /// An event for the driver.
 pub(super) enum Input {
     /// A call and the channel for its outcome.
-    Call { call: Call, waiter: Waiter },
+    Call { call: Box<Call>, waiter: Waiter },
     /// Replies arrived on a stream.
     Replies { lane: LaneKey, epoch: u64, replies: Vec<(u64, Result<Reply>)> },
     /// A stream ended. `connected`: it had a connection, so requests may have been sent.
@@ -83,7 +83,7 @@ pub(super) struct Driver {
     inputs: mpsc::UnboundedSender<Input>,
     waiters: BTreeMap<u64, Waiter>,
     /// Calls beyond the in-flight limit, in submission order, which is the order in which writes to a slot take effect.
-    queue: VecDeque<(Call, Waiter)>,
+    queue: VecDeque<(Box<Call>, Waiter)>,
     /// A lower bound on the deadlines of the queued calls.
     queue_deadline: Option<Instant>,
     /// The queue length at which cancelled calls are next pruned.
@@ -175,7 +175,7 @@ impl Driver {
                 // A call that was cancelled while queued is never sent.
                 if !waiter.is_closed() {
                     self.waiters.insert(self.next_id, waiter);
-                    self.core.submit(self.next_id, call, now);
+                    self.core.submit(self.next_id, *call, now);
                     self.next_id += 1;
                 }
             }

@@ -62,6 +62,7 @@ pub use watch::{FromKey, TypedChange, TypedEvent, TypedWatch, Watch, WatchBuilde
 use core::{Call, Core, GridTime, Peer, Routes, Timing};
 use driver::{Driver, Input, RoutingView, Waiter};
 use futures::future::BoxFuture;
+use futures::future::Either;
 use keystead_base::clock::{self, Instant, Random, SystemRandom};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::footprint::Keys;
@@ -210,6 +211,10 @@ async fn find_peer(peers: &Peers, endpoints: &[Peer], config: &ClientConfig) -> 
     }
 }
 
+fn stopped() -> Error {
+    Error::new(Code::ShuttingDown, "the client has stopped")
+}
+
 impl Client {
     /// Connects over TCP to the first of these peers that responds. For TLS and credentials, see [`ConnectOptions`].
     ///
@@ -241,13 +246,39 @@ impl Client {
     }
 
     /// As [`Client::execute`], for any operation.
-    async fn execute_operation(&self, op: Operation, options: CallOptions) -> Result<Reply> {
+    fn execute_operation(&self, op: Operation, options: CallOptions) -> impl Future<Output = Result<Reply>> + use<> {
         let read = if options.read == ReadLevel::default() { self.shared.config.read } else { options.read };
-        self.execute_at(op, options, read).await
+        self.execute_at(op, options, read)
     }
 
     /// The same at this read level, whatever the options and the configuration say.
-    async fn execute_at(&self, op: Operation, options: CallOptions, read: ReadLevel) -> Result<Reply> {
+    /// Submits a call at once. The future holds none of it, which keeps the callers' futures small.
+    fn execute_at(
+        &self,
+        op: Operation,
+        options: CallOptions,
+        read: ReadLevel,
+    ) -> impl Future<Output = Result<Reply>> + use<> {
+        let submitted = self.hand_over(op, options, read);
+        async move {
+            match submitted? {
+                Either::Left(reply) => {
+                    // Without this, a loop of gets would never yield and could starve the peer that shares its thread.
+                    tokio::task::coop::consume_budget().await;
+                    Ok(reply)
+                }
+                Either::Right(answer) => answer.await.map_err(|_| stopped())?,
+            }
+        }
+    }
+
+    /// The reply of a local get, or the channel on which the driver answers.
+    fn hand_over(
+        &self,
+        op: Operation,
+        options: CallOptions,
+        read: ReadLevel,
+    ) -> Result<Either<Reply, oneshot::Receiver<Result<Reply>>>> {
         let deadline = Instant::now() + options.deadline.unwrap_or(self.shared.config.deadline);
         let slots = slots_of(&op, &options)?;
         let bytes = driver::size_of_op(&op);
@@ -267,15 +298,12 @@ impl Client {
         let call = Call { request, slot, others, deadline };
         let local = self.shared.local.as_ref();
         if let Some(reply) = local.and_then(|local| local.get_now(&call)) {
-            // Without this, a loop of gets would never yield and could starve the peer that shares its thread.
-            tokio::task::coop::consume_budget().await;
-            return Ok(reply);
+            return Ok(Either::Left(reply));
         }
         let (sender, answer) = oneshot::channel();
         let waiter = Waiter { answer: sender, write: local.and_then(|local| local.track(&call)) };
-        let gone = || Error::new(Code::ShuttingDown, "the client has stopped");
-        self.shared.inputs.send(Input::Call { call, waiter }).map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
+        self.shared.inputs.send(Input::Call { call: Box::new(call), waiter }).map_err(|_| stopped())?;
+        Ok(Either::Right(answer))
     }
 }
 

@@ -135,7 +135,7 @@ impl Client {
     /// As [`Client::execute`].
     pub async fn get(&self, map: &str, key: impl AsRef<[u8]>) -> Result<Option<StoredValue>> {
         let op = Op::Get { map: map.to_owned(), key: copied(key) };
-        let reply = self.execute(op, CallOptions::default()).await?;
+        let reply = self.execute_operation(op.into(), CallOptions::default()).await?;
         match reply.body {
             ReplyBody::Entry(entry) => Ok(entry),
             _ => Err(unexpected(&reply)),

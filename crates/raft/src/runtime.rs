@@ -1,12 +1,10 @@
 //! Runs openraft on the node's clock and task spawner (see `clock`), so that the simulator can pause a node and freeze
 //! its clock, openraft included.
 
-use futures::future::Either;
 use keystead_base::clock;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::impls::TokioRuntime;
 use std::future::Future;
-use std::future::{Ready, ready};
 use std::time::Duration;
 
 /// Tokio's channels and mutexes with the node's tasks and clock.
@@ -16,7 +14,7 @@ pub struct Runtime(TokioRuntime);
 impl AsyncRuntime for Runtime {
     type JoinError = tokio::task::JoinError;
     type JoinHandle<T: Send + 'static> = clock::JoinHandle<T>;
-    type Sleep = Either<Ready<()>, clock::Sleep>;
+    type Sleep = clock::Sleep;
     type Instant = clock::Instant;
     type TimeoutError = clock::Elapsed;
     type Timeout<R, T: Future<Output = R> + Send> = clock::Timeout<T>;
@@ -35,15 +33,11 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        Either::Right(clock::sleep(duration))
+        clock::sleep(duration)
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        // openraft waits for less than a microsecond between two completed writes, which tokio rounds up to a millisecond.
-        match deadline < clock::Instant::now() + Duration::from_micros(1) {
-            true => Either::Left(ready(())),
-            false => Either::Right(clock::sleep_until(deadline)),
-        }
+        clock::sleep_until(deadline)
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Self::Timeout<R, F> {

@@ -154,14 +154,15 @@ impl Copier {
     async fn send_piece(&self, child: Part, next: &mut u64, rows: Vec<Row>, end: Option<End>) -> Result<()> {
         let ((parent, run), parents) = (self.sender, self.plan.parents.len());
         let piece = Message::Piece(Piece { parent, run, number: *next, parents, rows, end });
+        piece.send::<()>(&*self.courier, child, PIECE_TIMEOUT).await?;
         if *next == 0 && repeated_step() {
-            let (courier, piece) = (self.courier.clone(), piece.clone());
+            let courier = self.courier.clone();
             clock::spawn(async move {
                 clock::sleep(LATE_COPY).await;
                 piece.send::<()>(&*courier, child, PIECE_TIMEOUT).await
             });
         }
         *next += 1;
-        piece.send(&*self.courier, child, PIECE_TIMEOUT).await
+        Ok(())
     }
 }

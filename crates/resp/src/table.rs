@@ -12,6 +12,7 @@ use crate::reply::Reply;
 use crate::{events, script};
 use bytes::Bytes;
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::sync::LazyLock;
 
 const KEY_TOO_LONG: Fail = refuse("ERR the key exceeds the limit of 64 KiB");
@@ -245,7 +246,14 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Spec> {
 }
 
 pub(crate) fn named(name: &[u8]) -> Option<&'static Spec> {
-    let at = TABLE.binary_search_by_key(&sort_key(name)?, |(key, _)| *key).ok()?;
+    thread_local! {
+        /// A command is looked up several times on its way, and the next is often the same.
+        static LAST: Cell<usize> = const { Cell::new(0) };
+    }
+    let key = sort_key(name)?;
+    let at =
+        if TABLE[LAST.get()].0 == key { LAST.get() } else { TABLE.binary_search_by_key(&key, |(key, _)| *key).ok()? };
+    LAST.set(at);
     Some(&TABLE[at].1).filter(|spec| spec.name.len() == name.len())
 }
 

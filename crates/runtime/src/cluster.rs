@@ -38,6 +38,9 @@ pub trait Cluster: Send + Sync + 'static {
 
     async fn change(&self, plan: PlanChange<'_>) -> Result<()>;
 
+    /// This peer's limit for the partitions' state.
+    fn memory_limit(&self) -> Option<u64>;
+
     fn maps(&self) -> Arc<dyn MapDirectory>;
 
     /// The current run of a partition, if it is led here.

@@ -17,7 +17,12 @@ interface Move {
   partition: number; why: string; coming: string[]; leaving: string[]; step: string;
   bytes_done: number; bytes_total: number; paused: boolean;
 }
-interface Rebalance { moves: Move[]; pause: { by: string } | null }
+interface PartitionChange { parents: number[]; children: number[]; bytes_copied: number; bytes: number }
+interface Partitioning {
+  wanted: number; reason: string; left: number; obstacle: string | null; failure: string | null;
+  changes: PartitionChange[];
+}
+interface Rebalance { moves: Move[]; pause: { by: string } | null; partitioning: Partitioning }
 interface Finding { severity: string; kind: string; what: string; evidence: string[]; remedy: string; command: string | null }
 interface Doctor { findings: Finding[] }
 interface Figures {

@@ -18,8 +18,8 @@ admin:
 
 # Peers. Those that a lower number leaves out are drained and removed from the grid; 0 only stops the grid.
 replicas: 3
-# Fixed when the grid is created. Choose about four for each peer that it will have.
-partitions: 12
+# Pins the partitions of a new grid. With null, the grid chooses their number.
+partitions: null
 # How long a peer may take to move its replicas away when the grid is scaled down.
 drainSeconds: 3600
 

@@ -78,8 +78,8 @@ pub struct StartArgs {
     /// The data directory [default: the platform's, with keystead/LISTEN_PORT]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Partitions of a new grid; `keystead repartition` changes them later
-    /// [default: 12, or the count of the existing grid]
+    /// Pins the partitions of a new grid; `keystead repartition` changes them later
+    /// [default: the grid chooses, by its peers, data and load]
     #[arg(long)]
     pub partitions: Option<u32>,
     /// Replicas per partition of a new grid [default: 3]

@@ -18,10 +18,11 @@ use crate::error::{Error, Result};
 use crate::types::{KeyCodec, Value, ValueCodec};
 use args::Kind;
 use hdrhistogram::Histogram;
+use keystead_base::flow::lock;
 use serde_json::json;
 use std::io::{IsTerminal, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The map that is written and read.
@@ -65,10 +66,12 @@ enum Load {
 struct Progress {
     taken: AtomicU64,
     done: AtomicU64,
+    /// One for all workers, since hundreds of them would not fit into the CPU's cache.
+    latencies: Mutex<Histogram<u64>>,
 }
 
+#[derive(Default)]
 struct Outcome {
-    latencies: Histogram<u64>,
     errors: u64,
     first_error: Option<Error>,
 }
@@ -104,7 +107,7 @@ fn event(buckets: u32, numbers: &mut Numbers) -> rolling_total::Input {
 
 async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, seed: u64) -> Result<Outcome> {
     let mut numbers = Numbers(seed);
-    let mut outcome = Outcome { latencies: histogram()?, errors: 0, first_error: None };
+    let mut outcome = Outcome::default();
     while progress.taken.fetch_add(1, Ordering::Relaxed) < args.ops {
         let key = key(numbers.next() % args.keys);
         let reads = numbers.next() % 100 < u64::from(args.reads);
@@ -122,7 +125,7 @@ async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progr
         };
         let us = start.elapsed().as_micros().min(u128::from(LONGEST_US)) as u64;
         match result {
-            Ok(()) => outcome.latencies.saturating_record(us.max(1)),
+            Ok(()) => lock(&progress.latencies).saturating_record(us.max(1)),
             Err(error) => {
                 outcome.errors += 1;
                 outcome.first_error.get_or_insert(error);
@@ -180,7 +183,8 @@ pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn
 }
 
 async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn Write + Send)) -> Result<()> {
-    let progress = Arc::new(Progress { taken: AtomicU64::new(0), done: AtomicU64::new(0) });
+    let progress =
+        Arc::new(Progress { taken: AtomicU64::new(0), done: AtomicU64::new(0), latencies: histogram()?.into() });
     let on_terminal = std::io::stderr().is_terminal();
     let shown = on_terminal.then(|| clock::spawn(show_progress(progress.clone(), args.ops)));
     let start = Instant::now();
@@ -188,10 +192,9 @@ async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn W
         clock::spawn(worker(client.clone(), args.clone(), load, progress.clone(), (1 << 32) + u64::from(seed)))
     };
     let workers: Vec<_> = (0..args.concurrency).map(spawn).collect();
-    let mut all = Outcome { latencies: histogram()?, errors: 0, first_error: None };
+    let mut all = Outcome::default();
     for worker in workers {
         let one = worker.await.map_err(|error| Error::internal(format!("a benchmark worker failed: {error}")))??;
-        all.latencies.add(&one.latencies).map_err(|error| Error::internal(error.to_string()))?;
         all.errors += one.errors;
         all.first_error = all.first_error.or(one.first_error);
     }
@@ -200,7 +203,7 @@ async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn W
         shown.abort();
         drop(writeln!(std::io::stderr()));
     }
-    report(args, load, &all, seconds, out)?;
+    report(args, load, (&all, &lock(&progress.latencies)), seconds, out)?;
     match all.first_error {
         Some(first) => {
             let what = format!("{} of {} operations failed; the first: {}", all.errors, args.ops, first.what);
@@ -210,10 +213,16 @@ async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn W
     }
 }
 
-fn report(args: &BenchArgs, load: Load, all: &Outcome, seconds: f64, out: &mut (dyn Write + Send)) -> Result<()> {
-    let done = all.latencies.len();
+fn report(
+    args: &BenchArgs,
+    load: Load,
+    (all, latencies): (&Outcome, &Histogram<u64>),
+    seconds: f64,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    let done = latencies.len();
     let per_second = done as f64 / seconds.max(1e-9);
-    let quantile = |q: f64| if done == 0 { 0 } else { all.latencies.value_at_quantile(q) };
+    let quantile = |q: f64| if done == 0 { 0 } else { latencies.value_at_quantile(q) };
     let (p50, p99, p999) = (quantile(0.5), quantile(0.99), quantile(0.999));
     if args.connection.json {
         let mut fields = json!({

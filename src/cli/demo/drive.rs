@@ -13,6 +13,9 @@ use tokio::sync::watch;
 
 /// The victim is chosen at this percentage of the events, so that choosing does not delay the kill.
 const CHOOSE_PERCENT: usize = 35;
+/// The partitions begin to split at this percentage of the events.
+const SPLIT_PERCENT: usize = 1;
+const SPLIT_INTO: u32 = 12;
 /// The victim is killed at this percentage of the events.
 const KILL_PERCENT: usize = 40;
 /// Another peer joins at this percentage of the events.
@@ -127,6 +130,14 @@ impl Run<'_> {
         mut sent: watch::Receiver<usize>,
         joined: watch::Sender<Option<String>>,
     ) -> Result<(Kill, Joiner)> {
+        self.until_sent(SPLIT_PERCENT, &mut sent).await;
+        self.client.set_partitions(SPLIT_INTO).await?;
+        // The kill does not wait for the split. The grid finishes that once the fourth peer is there.
+        tokio::select! {
+            biased;
+            () = self.scenes.split(self.client, self.peers) => {}
+            () = self.until_sent(CHOOSE_PERCENT, &mut sent) => {}
+        }
         let kill = self.kill_busiest(began, &mut sent).await?;
         let join = async {
             self.until_sent(JOIN_PERCENT, &mut sent).await;

@@ -1,8 +1,8 @@
-//! `demo`: a rolling total on real peer processes, with a kill and a join on the way.
+//! `demo`: a rolling total on real peer processes, with a split, a kill and a join on the way.
 //!
-//! It starts three peers, computes each customer's total over the past week at every event, kills the peer that leads
-//! most partitions, starts a fourth, and compares every total with an independent computation. It leaves no process
-//! or directory behind, and fails if a total differs or the fourth peer took over nothing.
+//! It starts three peers, computes each customer's total over the past week at every event, splits the partitions,
+//! kills the peer that leads most of them, starts a fourth, and compares every total with an independent computation.
+//! It leaves no process or directory behind, and fails if a total differs or the fourth peer took over nothing.
 
 mod drive;
 mod event;

@@ -1,5 +1,5 @@
-//! Draws the ring after the kill, during the join and at the end. The first two pictures go to standard error; the last
-//! is returned as text. A picture whose data does not arrive in time is skipped, so that it never blocks the demo.
+//! Draws the ring after the split and the kill, during the join and at the end. All pictures but the last go to standard
+//! error. A picture whose data does not arrive in time is skipped, so that it never blocks the demo.
 
 use super::drive::Kill;
 use crate::cli::local::Peers;
@@ -34,6 +34,22 @@ impl Scenes {
         if self.shown {
             drop(writeln!(stderr(), "{text}"));
         }
+    }
+
+    /// Names each split as it begins, and draws the ring after the last.
+    pub(super) async fn split(self, client: &Client, peers: &Peers) {
+        let mut told = Vec::new();
+        while let Some(state) = client.partitioning().await.ok().filter(|state| self.shown && !state.is_settled()) {
+            for change in state.changes.iter().map(ToString::to_string) {
+                if !told.contains(&change) {
+                    self.say(&format!("{}Under load, {change}.", clear_line()));
+                    told.push(change);
+                }
+            }
+            clock::sleep(POLL_INTERVAL).await;
+        }
+        let Some(partitions) = self.fetch_partitions(client).await else { return };
+        draw(&partitions, peers, vec![format!("The partitions have split into {}.", partitions.len())]);
     }
 
     /// Draws the ring just after the kill.
@@ -92,9 +108,13 @@ fn picture(partitions: &[PartitionInfo], peers: &Peers, middle: &[String], paint
     format!("{}{:6}{}\n", ring::picture(partitions, &tracks, middle, paint), "", ring::LEGEND)
 }
 
+/// Clears the progress line, which the cursor is on.
+fn clear_line() -> &'static str {
+    if stderr().is_terminal() { "\r\x1b[K" } else { "" }
+}
+
 fn draw(partitions: &[PartitionInfo], peers: &Peers, middle: Vec<String>) {
-    // Clear the progress line, which the cursor is on.
-    let clear = if stderr().is_terminal() { "\r\x1b[K" } else { "" };
+    let clear = clear_line();
     // Best effort, like the progress line: write errors are ignored.
     drop(write!(stderr(), "{clear}{}", picture(partitions, peers, &middle, Paint::for_stderr())));
     drop(stderr().flush());

@@ -243,3 +243,24 @@ async fn a_new_grid_follows_its_peers_unless_it_was_given_a_count() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_restore_splits_the_empty_grid_first() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (mut old, store) = (peers(1, dirs[0].path(), OPTIONS), dirs[0].path().join("backup"));
+    let mut new = peers(1, dirs[1].path(), &["--memory-limit", "32MiB", "--backend", "memory"]);
+    start(&mut old).await;
+    start(&mut new).await;
+    let client = Client::connect(vec![old[0].address.clone()], Default::default()).await.unwrap();
+    let dice =
+        std::iter::successors(Some(1_u64), |it| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1)));
+    // Values that do not compress.
+    let value = keystead::types::Value::bytes(Vec::from_iter(dice.take(100 << 7).flat_map(u64::to_be_bytes)));
+    for key in 0..180 {
+        client.put("m", key.to_string(), value.clone()).await.unwrap();
+    }
+    assert!(keystead(&[&old[0].address], &["backup", store.to_str().unwrap()]).status.success());
+    assert!(keystead(&[&new[0].address], &["restore", store.to_str().unwrap()]).status.success());
+    let client = Client::connect(vec![new[0].address.clone()], Default::default()).await.unwrap();
+    assert_eq!(client.partitioning().await.unwrap().count, 6, "18 MiB, at up to 4 MiB each");
+}

@@ -50,7 +50,8 @@ pub(super) async fn rebalance(call: &Call) -> Reply {
     let status = wire::rebalance_from_wire(status.into_inner());
     let budgets: Map<_, _> = status.budgets.into_iter().map(|budget| (budget.peer, json!(budget.rate))).collect();
     let moves: Vec<_> = status.moves.iter().map(MoveView::of).collect();
-    reply::json(&json!({ "moves": moves, "pause": status.pause, "budgets": budgets }))
+    let partitioning = call.site.node.partitioning().await?;
+    reply::json(&json!({ "moves": moves, "pause": status.pause, "budgets": budgets, "partitioning": partitioning }))
 }
 
 pub(super) async fn pause_rebalance(call: &Call) -> Reply {

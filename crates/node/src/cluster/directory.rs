@@ -9,6 +9,7 @@ use keystead_base::types::transaction::{Task, Transaction};
 use keystead_base::types::{
     Command, GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Operation, ReplicaId, ValueCodec,
 };
+use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_meta::{BootstrapRecord, MemberRow, MetaView};
 use keystead_net::membership::{Gossip, LivePeers};
 use keystead_net::peer::{AddressBook, PeerIdentity};
@@ -380,6 +381,11 @@ impl MapDirectory for Directory {
 
     fn links(&self) -> Option<Arc<dyn Links>> {
         self.links.get().cloned()
+    }
+
+    fn has_older_member(&self) -> bool {
+        let view = self.view.borrow();
+        view.active_version() < TABLES_VERSION && view.has_member_before(TABLES_VERSION)
     }
 
     fn request_newest_version(&self) {

@@ -131,7 +131,8 @@ impl Repartitioner {
 
     /// Returns whether it has changed the wanted count.
     async fn choose_count(&self, view: &MetaView, liveness: &Liveness, leading: &mut Leading) -> Result<bool> {
-        let peers = view.takers(|node| !liveness.gone.contains(&node));
+        // Only live ones, so that a peer that replaces a dead one causes no split.
+        let peers = view.takers(|node| liveness.alive.contains(&node));
         let Some(proposal) = leading.chooser.next(&self.status, view, peers).await else { return Ok(false) };
         let changes = partitions::adopt(view, &proposal)?;
         if changes.is_empty() {

@@ -93,6 +93,10 @@ impl Cluster for Peer {
         self.metadata.change(|view| Ok(((), plan(view)?))).await.map_err(|error| self.router.for_clients(error))
     }
 
+    fn memory_limit(&self) -> Option<u64> {
+        self.hosting.parts.memory.limit()
+    }
+
     fn maps(&self) -> Arc<dyn MapDirectory> {
         self.directory.clone()
     }

@@ -17,7 +17,7 @@ use keystead_base::types::{
 };
 use keystead_raft::{Confirmer, Group};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Slots share this many markers. A collision only sends a read to the executor.
 const MARKERS: usize = 512;
@@ -57,6 +57,8 @@ pub(super) struct DirectReader {
     in_flight: WritesInFlight,
     /// A bit for each slot that a transaction has locked.
     locked: Box<[AtomicU64]>,
+    /// Whether the partition has, or is about to have, the mark of a dropped map.
+    has_dropped: AtomicBool,
 }
 
 impl DirectReader {
@@ -73,6 +75,7 @@ impl DirectReader {
             term,
             in_flight: WritesInFlight::new(),
             locked: (0..SLOTS / 64).map(|_| AtomicU64::new(0)).collect(),
+            has_dropped: AtomicBool::new(false),
         }
     }
 
@@ -100,6 +103,11 @@ impl DirectReader {
             .is_some_and(|word| word.load(Ordering::Acquire) >> (slot.0 % 64) & 1 != 0)
     }
 
+    /// Must be called before the mark of a dropped map is proposed.
+    pub(super) fn note_dropped(&self) {
+        self.has_dropped.store(true, Ordering::Release);
+    }
+
     /// Records that all batches up to `batch` have been applied.
     pub(super) fn note_applied(&self, batch: u64) {
         self.in_flight.applied.store(batch, Ordering::Release);
@@ -115,11 +123,11 @@ impl DirectReader {
         if map.options.eviction != Eviction::None || is_busy {
             return None;
         }
-        let (row, dropped) = (rows::map_row(slot, map.id, key), rows::dropped_row(map.id));
+        let row = rows::map_row(slot, map.id, key);
         let wall_ms = self.clock.unix_ms();
         let (value, now_ms) = {
             let state = self.replica.read();
-            if state.rows.get(&dropped).is_some() {
+            if self.has_dropped.load(Ordering::Acquire) && state.rows.get(&rows::dropped_row(map.id)).is_some() {
                 return None;
             }
             let now_ms = state.indexes.time_ms.max(wall_ms);

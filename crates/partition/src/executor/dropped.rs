@@ -59,6 +59,7 @@ impl Run {
         let mut writes: Vec<RowWrite> = entries.into_iter().map(remove).collect();
         writes.extend(counters.into_iter().map(RowWrite::drop));
         if self.dropped.insert(map) {
+            self.direct.note_dropped();
             writes.push(RowWrite::put(rows::dropped_row(map), rows::encode_number(self.time.0)));
         }
         (Ok(body), writes)

@@ -148,6 +148,10 @@ impl Run {
         };
         let (mut transactions, direct) = (Transactions::rebuild(&replica, run)?, DirectReader::new(parts, term));
         transactions.locks.all_held().flat_map(|(_, held)| &held.slots).for_each(|slot| direct.set_locked(*slot, true));
+        let dropped = dropped::rebuild(&replica)?;
+        if !dropped.is_empty() {
+            direct.note_dropped();
+        }
         Ok(Run {
             group: parts.group.clone(),
             confirmer: parts.confirmer.clone(),
@@ -179,7 +183,7 @@ impl Run {
             sessions,
             recent_writes: Default::default(),
             revision: number(PartitionRow::Revision)?,
-            dropped: dropped::rebuild(&replica)?,
+            dropped,
             time: HybridTime(number(PartitionRow::Time)?),
             in_flight_batches: VecDeque::new(),
             verdicts: FuturesOrdered::new(),

@@ -80,8 +80,9 @@ impl Run {
         self.permit = None;
         let calls: Vec<TaskCall> = group.jobs.iter().filter_map(|job| self.task_call(job)).collect();
         let tasks = self.tasks.clone();
-        let may_detach =
-            Vec::from_iter(calls.iter().map(|call| call.last_slot.is_none() && self.may_detach(&[call.slot])));
+        let (has_room, locks) = (self.may_detach(), &self.transactions.locks);
+        let may_detach = |call: &TaskCall| has_room && call.last_slot.is_none() && locks.may_lock(&[call.slot]);
+        let may_detach = Vec::from_iter(calls.iter().map(may_detach));
         let mut running = tasks.run_until_slow(Arc::new(self.view.clone()), calls, &may_detach);
         let (mut leadership, term) = (self.group.leadership(), self.term);
         let mut deposed = pin!(async move { drop(leadership.wait_for(|now| !now.is_me || now.term != term).await) });

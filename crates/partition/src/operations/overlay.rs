@@ -54,6 +54,12 @@ pub trait MapDirectory: Send + Sync + 'static {
         Some(0..=SLOTS - 1)
     }
 
+    /// Whether a member runs a release without transactions.
+    #[doc(hidden)]
+    fn has_older_member(&self) -> bool {
+        false
+    }
+
     /// The way to the other partitions of a transaction.
     #[doc(hidden)]
     fn links(&self) -> Option<Arc<dyn Links>> {

@@ -10,12 +10,15 @@ use crate::runtime::Runtime;
 use crate::savepoint::Folder;
 use crate::{Checkpoints, PipelineService, Restore};
 use futures::{StreamExt, stream};
+use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{KeyCodec, MapId, MapSpec, SlotRange, ValueCodec};
-use keystead_meta::partitions::RESTORE_MARKER as MARKER;
+use keystead_meta::partitions::{self, Demand, Proposal, RESTORE_MARKER as MARKER};
 use keystead_meta::pipelines::{PIPELINES_VERSION, activate};
 use keystead_meta::{self as meta, MetaView};
 use std::time::Duration;
+
+const SPLIT_WAIT: Duration = Duration::from_secs(120);
 
 /// The files that are verified at a time.
 const PARALLEL_READS: usize = 4;
@@ -58,7 +61,7 @@ impl Runtime {
         let marker = format!("{MARKER}{}", manifest.id);
         let marker_id = || cluster.view().map(&marker).map(|map| map.id);
         if marker_id().is_none() {
-            let begun = self.begin_restore(&marker, activity).await;
+            let begun = self.begin_restore(&marker, &manifest, activity).await;
             // The same restore may have begun on another peer meanwhile.
             cluster.refresh().await?;
             begun.or_else(|error| marker_id().map(drop).ok_or(error))?;
@@ -80,7 +83,7 @@ impl Runtime {
     }
 
     /// Checks that the grid is empty, and marks it.
-    async fn begin_restore(&self, marker: &str, activity: &Activity) -> Result<()> {
+    async fn begin_restore(&self, marker: &str, manifest: &Manifest, activity: &Activity) -> Result<()> {
         let check = |view: &MetaView| {
             if view.extensions.pipelines.all().next().is_some() || view.extensions.catalog.all().next().is_some() {
                 return Err(not_empty("pipelines or SQL tables"));
@@ -93,8 +96,29 @@ impl Runtime {
         check(&self.env.cluster.view())?;
         self.on_partitions("checking that the grid is empty", activity, |_| Job::CheckEmpty).await?;
         self.env.cluster.change(&check).await?;
+        self.split_for(manifest.files.iter().map(|file| file.bytes).sum(), activity).await?;
         let spec = MapSpec::new(marker, KeyCodec::Utf8, ValueCodec::Utf8);
         self.env.cluster.change(&|view: &MetaView| Ok(meta::new_map(view, &spec)?.changes)).await
+    }
+
+    /// Gives an automatic grid the partitions for this much data while it is empty. Later, a split would need room for a
+    /// second copy of a large share. The restore goes on without them if they take too long.
+    async fn split_for(&self, bytes: u64, activity: &Activity) -> Result<()> {
+        let (cluster, until) = (&self.env.cluster, Instant::now() + SPLIT_WAIT);
+        let grow = |view: &MetaView| {
+            let (peers, memory_limit) = (view.takers(|_| true), cluster.memory_limit());
+            let proposal = partitions::propose(view, Demand { peers, bytes, memory_limit, ..Demand::default() });
+            let is_due = |proposal: &Proposal| proposal.count > view.partitions() && !view.is_repartitioning();
+            // An older member prevents it.
+            Ok(proposal.filter(is_due).and_then(|it| partitions::adopt(view, &it).ok()).unwrap_or_default())
+        };
+        cluster.change(&grow).await?;
+        while cluster.view().is_repartitioning() && Instant::now() < until {
+            activity.set(format!("splitting partitions: there are {}", cluster.view().partitions()));
+            clock::sleep(Duration::from_millis(50)).await;
+            cluster.change(&grow).await?;
+        }
+        Ok(())
     }
 
     async fn restore_maps(&self, url: &str, manifest: &Manifest, marker: MapId, activity: &Activity) -> Result<()> {

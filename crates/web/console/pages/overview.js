@@ -155,8 +155,25 @@ function headlines(members, partitions, pipelines, down) {
   ]);
 }
 
+/** @param {Partitioning} partitioning */
+function repartitioning({ wanted, reason, left, obstacle, failure, changes }) {
+  const rows = changes.map(({ parents, children, bytes_copied, bytes }) => {
+    const what = parents.length === 1
+      ? `Partition ${parents.join()} splits into ${children.join(", ")}`
+      : `Partitions ${parents.join(", ")} merge into ${children.join()}`;
+    const progress = bytes > 0 ? { max: bytes, value: bytes_copied } : {};
+    return h("li", { key: what }, h("span.spacer", null, what), h("progress", { ...progress, "aria-label": what }));
+  });
+  return [
+    left > 0 && h("p.hint", null, `Changing to ${counted(wanted, "partition")}: ${reason}. ${left} left to replace.`),
+    obstacle && notice("warn", prose(`The change waits: ${obstacle}.`)),
+    failure && notice("warn", prose(`The last change was abandoned, and begins again: ${failure}.`)),
+    rows.length > 0 && h("ul.moves", { "aria-label": "Splits and merges" }, rows),
+  ];
+}
+
 /** @param {Rebalance} rebalance */
-function moves({ moves, pause }) {
+function moves({ moves, pause, partitioning }) {
   const rows = moves.slice(0, MAX_MOVES).map((move) => {
     const path = [move.leaving.join(", "), move.coming.join(", ") || "removed"].filter(Boolean).join(" → ");
     const progress = move.bytes_total > 0 ? { max: move.bytes_total, value: move.bytes_done } : {};
@@ -170,6 +187,7 @@ function moves({ moves, pause }) {
   });
   return [
     pause && notice("warn", `Rebalancing was paused by ${pause.by}.`),
+    ...repartitioning(partitioning),
     rows.length > 0 && h("ul.moves", { "aria-label": "Moves" }, rows),
     moves.length > MAX_MOVES && h("p.hint", null, `and ${counted(moves.length - MAX_MOVES, "more move")}`),
   ];

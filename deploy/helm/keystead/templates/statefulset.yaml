@@ -49,7 +49,9 @@ spec:
             - name: KEYSTEAD_HTTP_HOSTS
               value: {{ $name }},{{ $service }},{{ $service }}.svc,{{ $service }}.svc.{{ .Values.clusterDomain }}
             - {name: KEYSTEAD_DATA, value: /var/lib/keystead/data}
-            - {name: KEYSTEAD_PARTITIONS, value: "{{ .Values.partitions }}"}
+            {{- with .Values.partitions }}
+            - {name: KEYSTEAD_PARTITIONS, value: "{{ . }}"}
+            {{- end }}
             - {name: KEYSTEAD_LOG_FORMAT, value: {{ .Values.logFormat }}}
             {{- include "keystead.tlsEnv" . | nindent 12 }}
             {{- with .Values.memoryLimit }}

@@ -8,6 +8,7 @@ mod indexes;
 mod jobs;
 mod postgres;
 mod queries;
+mod slow_tasks;
 mod tables;
 mod transactions;
 mod views;

@@ -165,7 +165,7 @@ def the_overview_shows_the_grid(t: Tour) -> None:
     t.page.goto(t.url)
     t.sees("3 of 3")
     expect(t.rows("Members")).to_have_count(3)
-    expect(t.page.get_by_role("img", name="12 partitions, fully replicated")).to_be_visible()
+    expect(t.page.get_by_role("img", name="3 partitions, fully replicated")).to_be_visible()
     expect(t.page.get_by_role("region", name="Throughput")).to_contain_text(re.compile(r"Pipeline events[1-9]"))
     t.button("Start load").click()
     expect(t.page.get_by_role("region", name="Write latency")).to_contain_text(re.compile(r"Median[\d.]+ m?s"))

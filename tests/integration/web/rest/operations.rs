@@ -287,6 +287,7 @@ fn cluster(http: &Http, second: &str) {
 
     assert_eq!(http.post("rebalance/pause", json!({ "repairs_too": true })).ok()["pause"]["repairs_too"], true);
     until("the pause is shown", || (http.get("rebalance").ok()["pause"]["by"] == "http").then_some(()));
+    assert_eq!(http.get("rebalance").ok()["partitioning"]["left"], 0);
     assert_eq!(http.post("rebalance/resume", json!({})).ok()["pause"], Value::Null);
     assert_eq!(http.post("members/n2/drain", json!({})).ok()["id"], member(1)["id"]);
     until("n2 is drained", || {

@@ -83,8 +83,11 @@ impl Bootstrap {
 
     /// Whether the grid that is being created chooses its number of partitions, because no founder was given one.
     pub(crate) fn is_count_automatic(&self, record: &BootstrapRecord) -> bool {
+        // After a restart the other founders' options are unknown, and the count stays as it is.
+        let founders = self.progress().founders.clone();
         self.settings.partitions.is_none()
-            && plan::requested_partitions(&self.progress().founders) == Ok(None)
+            && (record.founders.len() == 1 || !founders.is_empty())
+            && plan::requested_partitions(&founders) == Ok(None)
             && record.partitions == count_for_peers(record.founders.len() as u32)
     }
 

@@ -151,7 +151,8 @@ impl Run {
     fn build_index(&mut self, turn: &mut Turn, index: Index, after: Option<(Slot, Bytes)>, entries: u64) {
         let (mut found, mut bytes, mut has_more) = (Vec::new(), 0, false);
         let from = after.as_ref().map_or((Slot(0), None), |(slot, key)| (*slot, Some(key)));
-        let walked = self.view.walk(index.map, from, Slot(SLOTS - 1), b"", &mut |entry| {
+        // With expired entries, since one in a locked slot can be renewed without ever being deleted.
+        let walked = self.view.at(0).walk(index.map, from, Slot(SLOTS - 1), b"", &mut |entry| {
             bytes += entry.row.len() + entry.len;
             found.push(entry);
             has_more = found.len() >= STEP_ENTRIES || bytes >= STEP_BYTES;

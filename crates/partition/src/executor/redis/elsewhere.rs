@@ -94,7 +94,8 @@ impl Run {
                     }
                 }
                 () = &mut slow, if !is_slow => match first {
-                    Some(_) if self.may_detach(&running.1) => return Ok(Elsewhere::Running(running)),
+                    _ if !self.may_detach() => is_slow = true,
+                    Some(_) if self.transactions.locks.may_lock(&running.1) => return Ok(Elsewhere::Running(running)),
                     None if unit.is_script() && Interrupt::has_spare_threads() => {
                         return Ok(Elsewhere::Ended(Tried::Spans));
                     }

@@ -45,10 +45,10 @@ impl Slow {
 }
 
 impl Run {
-    /// A lock must not keep a split, a merge or a waiting command from ever getting its turn.
-    pub(in crate::executor) fn may_detach(&self, slots: &[Slot]) -> bool {
-        let state = &self.transactions;
-        state.slow.jobs.len() < MAX_SLOW && state.locks.may_lock(slots) && !self.is_draining()
+    /// Whether a call may be detached, if its slots may be locked. Locks must not hold up a split or merge. And a script
+    /// that meets one needs a transaction, which an older member prevents.
+    pub(in crate::executor) fn may_detach(&self) -> bool {
+        self.transactions.slow.jobs.len() < MAX_SLOW && !self.is_draining() && !self.maps.has_older_member()
     }
 
     /// Locks a running call's slots, and ends the turn so that the commands before it are committed.
@@ -65,7 +65,8 @@ impl Run {
         let claim = ClaimId { home: Slot(0), run: self.run, number: u64::MAX - state.slow.detached };
         if !planted(Bug::SlowTaskUnlocked) {
             slots.iter().for_each(|slot| self.direct.set_locked(*slot, true));
-            state.locks.lock(claim, Held::new(slots, self.time, false));
+            // It is ordered where it is recorded, so a transaction that has scanned a map need not wait for it.
+            state.locks.lock(claim, Held { maps: Some(Vec::new()), ..Held::new(slots, self.time, false) });
         }
         state.slow.jobs.insert(claim, job);
         state.slow.running.push(call.map(move |finished| (claim, finished)).boxed());

@@ -17,7 +17,10 @@ pub(super) fn hot(observations: &GridObservations) -> Vec<Finding> {
     let busiest = observations.reports().flat_map(|(peer, report)| report.busiest.iter().map(move |busy| (peer, busy)));
     let is_hot = |busy: &Busy| {
         let among_many = observations.partitions.len() as u64 > TIMES_MEAN;
-        busy.refused > 0 || (among_many && busy.per_second >= HOT && busy.per_second >= TIMES_MEAN * mean)
+        let has_hot_key = busy.keys.first().is_some_and(|key| key.percent >= HOT_KEY);
+        // Among few partitions none can be far above the mean.
+        let stands_out = if among_many { busy.per_second >= TIMES_MEAN * mean } else { has_hot_key };
+        busy.refused > 0 || (busy.per_second >= HOT && stands_out)
     };
     let mut hot: Vec<_> = busiest.filter(|(_, busy)| is_hot(busy)).collect();
     hot.sort_by_key(|(_, busy)| std::cmp::Reverse((busy.refused, busy.per_second)));

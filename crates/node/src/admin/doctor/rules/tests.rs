@@ -404,6 +404,12 @@ fn hot_partitions_and_keys() {
     let words: &[&str] = &["partition 4 on n1 gets 76 %", "the mean is 812", "60 % are for k of m", "--read local"];
     check("a hot key", hot(5_000, 0, 60), &[(Note, "hot_partition", words)]);
     check("many keys", hot(5_000, 0, 3), &[(Note, "hot_partition", &["{tag}"])]);
+    for (percent, findings) in [(60, 1), (3, 0)] {
+        let mut among_three = healthy();
+        among_three.partitions.truncate(3);
+        hot(1_500, 0, percent)(&mut among_three);
+        assert_eq!(super::load::hot(&among_three).len(), findings);
+    }
     check("too much", hot(700, 3, 3), &[(Warning, "hot_partition", &["rejects commands"])]);
 }
 

@@ -122,7 +122,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::RevisionOfOneParent, scenario: "repartition", checks: WATCH, quick: false },
     Mutant { bug: Bug::WatchSkipsParent, scenario: "repartition", checks: WATCH, quick: false },
     Mutant { bug: Bug::StepLostInSharedEntry, scenario: "pipelines", checks: LEDGER, quick: false },
-    Mutant { bug: Bug::SlowTaskUnlocked, scenario: "grid", checks: TWICE, quick: false },
+    Mutant { bug: Bug::SlowTaskUnlocked, scenario: "repartition", checks: TWICE, quick: false },
     Mutant { bug: Bug::RestartCancelled, scenario: "cancelled-pipeline", checks: &["finding"], quick: false },
 ];
 

@@ -32,11 +32,16 @@ pub struct Simulation {
 impl Simulation {
     /// Creates a simulation with this limit on simulated time.
     pub fn new(seed: u64, at_most: Duration) -> Self {
+        Simulation::with_tick(seed, at_most, TICK)
+    }
+
+    /// The same with longer steps. Each visits every pair of hosts, which is most of the work when there are many.
+    pub fn with_tick(seed: u64, at_most: Duration, tick: Duration) -> Self {
         let sim = turmoil::Builder::new()
             .epoch(UNIX_EPOCH + EPOCH)
             .rng_seed(Dice::new(seed, "network").next_u64())
             .simulation_duration(at_most)
-            .tick_duration(TICK)
+            .tick_duration(tick)
             .min_message_latency(Duration::from_millis(1))
             .max_message_latency(LATENCY_MAX)
             .tcp_capacity(STREAM_CAPACITY)

@@ -8,6 +8,7 @@ use crate::nemesis::Plan;
 use crate::ports::SimThreads;
 use crate::simulation::Simulation;
 use crate::tally;
+use futures::future::try_join_all;
 use keystead::Grid;
 use keystead::client::{Client, ClientConfig};
 use keystead::clock::sleep;
@@ -24,10 +25,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PEERS: u32 = 200;
-const JOIN_EVERY: Duration = Duration::from_millis(100);
+const JOIN_EVERY: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(5);
 const AT_MOST: Duration = Duration::from_secs(600);
 /// How long the grid is left alone, before and during the measurement.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE: Duration = Duration::from_secs(5);
 const MAP: &str = "m";
 
 type Nodes = Rc<RefCell<Vec<Arc<Node>>>>;
@@ -35,7 +37,7 @@ type Nodes = Rc<RefCell<Vec<Arc<Node>>>>;
 /// Runs the scenario. `KEYSTEAD_CROWD` sets another number of peers.
 pub fn crowd(seed: u64) -> Vec<Violation> {
     let count = std::env::var("KEYSTEAD_CROWD").ok().and_then(|count| count.parse().ok()).unwrap_or(PEERS);
-    let (mut simulation, nodes) = (Simulation::new(seed, AT_MOST), Nodes::default());
+    let (mut simulation, nodes) = (Simulation::with_tick(seed, AT_MOST, TICK), Nodes::default());
     let wrong = Rc::new(RefCell::new(Vec::new()));
     let addresses = Vec::from_iter((0..count).map(|at| format!("{}:7401", simulation.address(&format!("n{at}")))));
     let seeds = Vec::from_iter(addresses.iter().take(3).cloned());
@@ -101,10 +103,10 @@ async fn write_and_check(life: &Life, seeds: Vec<String>, peers: u32, nodes: &No
         written += 1;
         sleep(JOIN_EVERY).await;
     }
-    tally::add("partitions", is_complete().unwrap_or(0).into());
+    tally::operations("partitions", is_complete().unwrap_or(0) as usize);
     tally::longest("until the grid was complete", crate::trace::now());
-    for key in 0..written {
-        let found = client.get(MAP, key.to_string()).await?.map(|entry| entry.value);
+    for (key, found) in (0..).zip(try_join_all((0..written).map(|key| client.get(MAP, key.to_string()))).await?) {
+        let found = found.map(|entry| entry.value);
         if found != Some(Value::i64(key)) {
             return Err(Error::internal(format!("key {key} was written, and is {found:?}")));
         }
@@ -115,9 +117,9 @@ async fn write_and_check(life: &Life, seeds: Vec<String>, peers: u32, nodes: &No
     let rates =
         Vec::from_iter(sent(nodes).into_iter().zip(before).map(|(now, then)| [0, 1].map(|at| now[at] - then[at])));
     for (at, unit) in ["frames", "bytes"].into_iter().enumerate() {
-        let each = || rates.iter().map(|rate| rate[at] / IDLE.as_secs());
-        tally::add(&format!("idle {unit} a second, mean peer"), each().sum::<u64>() / u64::from(peers));
-        tally::add(&format!("idle {unit} a second, busiest peer"), each().max().unwrap_or(0));
+        let each = || rates.iter().map(|rate| (rate[at] / IDLE.as_secs()) as usize);
+        tally::operations(&format!("idle {unit} a second, mean peer"), each().sum::<usize>() / peers as usize);
+        tally::operations(&format!("idle {unit} a second, busiest peer"), each().max().unwrap_or(0));
     }
     Ok(())
 }

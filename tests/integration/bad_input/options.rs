@@ -97,7 +97,7 @@ fn a_start_script_with_untidy_lists_and_another_partition_count_works_and_is_war
         .stderr(std::fs::File::create(&log).expect("a log file"))
         .spawn()
         .expect("starts");
-    let warning = "partitions = 12 has no effect: the grid has 4 partitions";
+    let warning = "partitions = 12 has no effect: the grid was created with 4 partitions";
     crate::bad_input::process::wait_until("the warning", || {
         std::fs::read_to_string(&log).is_ok_and(|log| log.contains(warning))
     });

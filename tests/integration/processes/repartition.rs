@@ -252,6 +252,7 @@ async fn a_restore_splits_the_empty_grid_first() {
     start(&mut old).await;
     start(&mut new).await;
     let client = Client::connect(vec![old[0].address.clone()], Default::default()).await.unwrap();
+    client.create_map("m", KeyCodec::Utf8, ValueCodec::Bytes, 0).await.unwrap();
     let dice =
         std::iter::successors(Some(1_u64), |it| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1)));
     // Values that do not compress.

@@ -90,8 +90,11 @@ pub(super) fn stale_leader(seed: u64) -> Vec<Violation> {
         if timeout(Duration::from_secs(2), settled(&client)).await.is_err() {
             return Ok(());
         }
-        peers.strike(Fault::Crash(leader, Death::Kill), Duration::from_secs(3));
-        sleep(100 * POLL).await;
+        // The other follower restarts too, so that it does not campaign first.
+        for at in (0..NAMES.len()).filter(|at| *at != stale) {
+            peers.strike(Fault::Crash(at, Death::Kill), if at == leader { 4_000 * POLL } else { 500 * POLL });
+        }
+        sleep(500 * POLL).await;
         let written = write_all(&writer, 2).await;
         freeze_views(Vec::new());
         sleep(Duration::from_secs(2)).await;

@@ -43,10 +43,10 @@ impl ClockWatch {
 
     /// Runs until the future is dropped.
     pub async fn work(&self) {
-        let mut tick = clock::interval(PERIOD);
+        let (mut tick, mut turn) = (clock::interval(PERIOD), 0);
         loop {
             tick.tick().await;
-            let offset = offset(self.status.clock_offsets().await);
+            let offset = offset(self.status.clock_offsets(&mut turn).await);
             self.offset_ms.store(offset, Ordering::Relaxed);
             if offset.abs() >= REPORT_MS {
                 let code = Code::ClockAhead;

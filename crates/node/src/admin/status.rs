@@ -25,6 +25,10 @@ use std::time::Duration;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a peer that does not host every partition refreshes the leaders of the others.
 const FOLLOW: Duration = Duration::from_secs(1);
+/// The peers that are asked each time, while every partition seems to have a live leader. A hint that is out of date costs a redirect.
+const FOLLOW_PEERS: usize = 3;
+/// The peers whose clocks are compared each time.
+const CLOCK_PEERS: usize = 8;
 
 /// Requests a report without the per-replica part, which is large on a peer with thousands of replicas.
 const WITHOUT_GROUPS: Bytes = Bytes::from_static(&[1]);
@@ -87,26 +91,39 @@ impl Status {
 
     /// The status of all live members. Members that do not respond are omitted.
     pub(crate) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
-        let me = self.directory.me();
-        let view = self.directory.view();
-        let others = view.members.keys().copied().filter(|node| *node != me && self.directory.is_alive(*node));
-        let asked = others.map(|node| async move { Some((node, self.report_of(node, true).await?)) });
+        self.gather_from(self.some_others(&mut 0, usize::MAX)).await
+    }
+
+    /// Up to `most` of the other live members. With the same `turn`, later calls go on to the next ones.
+    fn some_others(&self, turn: &mut usize, most: usize) -> Vec<NodeId> {
+        let (me, view) = (self.directory.me(), self.directory.view());
+        let is_other = |node: &NodeId| *node != me && self.directory.is_alive(*node);
+        let mut others = Vec::from_iter(view.members.keys().copied().filter(is_other));
+        if others.len() > most {
+            // Each peer begins elsewhere, so that they do not all ask the same one.
+            let first = (others.partition_point(|node| *node < me) + *turn) % others.len();
+            others.rotate_left(first);
+            others.truncate(most);
+            *turn = (*turn + most) % (view.members.len() - 1);
+        }
+        others
+    }
+
+    async fn gather_from(&self, others: Vec<NodeId>) -> BTreeMap<NodeId, StatusReport> {
+        let asked = others.into_iter().map(|node| async move { Some((node, self.report_of(node, true).await?)) });
         let answers = futures::future::join_all(asked.collect::<Vec<_>>()).await;
         let mut reports: BTreeMap<NodeId, StatusReport> = answers.into_iter().flatten().collect();
-        reports.insert(me, self.own_report(true));
+        reports.insert(self.directory.me(), self.own_report(true));
         for (group, leader, _) in leaders(&reports).values() {
             self.router.note_leader(*group, *leader);
         }
         reports
     }
 
-    /// How far the clock of each other live member is ahead of this node's, in milliseconds. Each response is assumed
+    /// How far the clocks of some other live members are ahead of this node's, in milliseconds. Each response is assumed
     /// to have been produced at the midpoint of the round trip.
-    pub async fn clock_offsets(&self) -> Vec<i64> {
-        let view = self.directory.view();
-        let me = self.directory.me();
-        let others = view.members.keys().copied().filter(|node| *node != me && self.directory.is_alive(*node));
-        let asked = others.map(|node| async move {
+    pub async fn clock_offsets(&self, turn: &mut usize) -> Vec<i64> {
+        let asked = self.some_others(turn, CLOCK_PEERS).into_iter().map(|node| async move {
             let before = self.router.time().ms() as i64;
             let report = self.report_of(node, false).await?;
             let after = self.router.time().ms() as i64;
@@ -118,11 +135,17 @@ impl Status {
 
     /// Periodically refreshes the leaders of groups without a local replica, for routing and the placement table.
     pub async fn follow_leaders(&self) {
-        let mut tick = clock::interval(FOLLOW);
+        let (mut tick, mut turn) = (clock::interval(FOLLOW), 0);
         loop {
             tick.tick().await;
-            if self.directory.view().ranges().iter().any(|range| self.hosting.get(range.id.group()).is_none()) {
-                self.gather().await;
+            let view = self.directory.view();
+            let mut elsewhere = Vec::from_iter(view.ranges().iter().map(|range| range.id.group()));
+            elsewhere.retain(|group| self.hosting.get(*group).is_none());
+            let is_known =
+                |group: &GroupId| self.router.leader_of(*group).is_some_and(|node| self.directory.is_alive(node));
+            if !elsewhere.is_empty() {
+                let most = if elsewhere.iter().all(is_known) { FOLLOW_PEERS } else { usize::MAX };
+                self.gather_from(self.some_others(&mut turn, most)).await;
             }
         }
     }

@@ -8,12 +8,13 @@
 //! transaction or are slow.
 
 use super::{DEADLINE, Server};
+use crate::routing::router::Getter;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
 use keystead_base::types::{
-    Command, Op, Operation, ReplyBody, SessionId, SessionStamp, Slot, SlotRange, redis, transaction,
+    Command, Operation, ReplyBody, SessionId, SessionStamp, Slot, SlotRange, redis, transaction,
 };
 use keystead_meta::MetaView;
 use keystead_partition::executor::redis::error_text;
@@ -129,6 +130,14 @@ pub(super) fn request(op: impl Into<Operation>) -> Command {
     Command::new(op, DEADLINE)
 }
 
+/// Answers a `GET` without the executor, if this peer leads its key and can prove that at once.
+fn answer_now(getter: &mut Getter<'_>, unit: &Unit) -> Option<Answer> {
+    let ReplyBody::Entry(stored) = getter.get(Slot(unit.slot?), unit.plain_get()?)?.body else { return None };
+    let entry = stored.map(redis_value::entry_of);
+    let is_string = entry.as_ref().is_none_or(|entry| !entry.is_collection);
+    is_string.then(|| Answer::of(&Reply::from(entry.map(|entry| entry.data)), unit.resp3))
+}
+
 impl Server {
     /// Runs one connection's units: all in order, or else those of each partition. `None` if their replies exceed the
     /// limit.
@@ -153,13 +162,22 @@ impl Server {
         let mut routed: Vec<_> =
             units.into_iter().enumerate().map(|(at, unit)| (partition_of(&unit), at, unit)).collect();
         routed.sort_unstable_by_key(|(partition, at, _)| (*partition, *at));
+        let has_gets = routed.iter().any(|each| each.2.plain_get().is_some());
+        let mut getter = has_gets.then(|| self.node.router.getter(redis::map_of(database))).flatten();
+        let mut is_answered = move |at: usize, unit: &Unit| {
+            getter
+                .as_mut()
+                .and_then(|getter| answer_now(getter, unit))
+                .map(|answer| round.deliver(at, answer))
+                .is_some()
+        };
         let mut routed = routed.into_iter();
         while let Some(&(partition, ..)) = routed.as_slice().first() {
             let count = routed.as_slice().iter().take_while(|each| each.0 == partition).count();
             // A connection's units for one partition stay in one lane, in order.
             let writes = routed.as_slice()[..count].iter().any(|each| each.2.writes);
             let mut units = routed.by_ref().take(count);
-            let Some((_, at, first)) = units.find(|(_, at, unit)| !self.answer_now(round, database, *at, unit)) else {
+            let Some((_, at, first)) = units.find(|(_, at, unit)| !is_answered(*at, unit)) else {
                 continue;
             };
             let mut lane = lock(&lanes[partition].lanes[usize::from(database)][usize::from(writes)]);
@@ -169,26 +187,12 @@ impl Server {
                 self.start_draining(&table, partition, database, writes);
             }
         }
+        drop(is_answered);
         while lock(&round.state).missing > 0 {
             round.complete.notified().await;
         }
         let Gathered { answers, bytes, .. } = std::mem::take(&mut *lock(&round.state));
         (bytes <= MAX_ROUND_BYTES).then_some(answers)
-    }
-
-    /// Answers a `GET` without the executor, if this peer leads its key and can prove that at once.
-    fn answer_now(&self, round: &Round, database: u8, at: usize, unit: &Unit) -> bool {
-        let Some(key) = unit.plain_get() else { return false };
-        let get = request(Op::Get { map: redis::map_of(database), key: key.clone() });
-        let Some(ReplyBody::Entry(stored)) = self.node.router.get_now(&get).map(|reply| reply.body) else {
-            return false;
-        };
-        let entry = stored.map(redis_value::entry_of);
-        let is_string = entry.as_ref().is_none_or(|entry| !entry.is_collection);
-        if is_string {
-            round.deliver(at, Answer::of(&Reply::from(entry.map(|entry| entry.data)), unit.resp3));
-        }
-        is_string
     }
 
     fn start_draining(self: &Arc<Self>, table: &Arc<LaneTable>, partition: usize, database: u8, writes: bool) {

@@ -16,7 +16,7 @@ struct Gate {
 }
 
 fn person() -> Value {
-    Value::json(r#"{"city":"Oslo"}"#)
+    Value { codec: ValueCodec::Json, ..Value::utf8(r#"{"city":"Oslo"}"#) }
 }
 
 /// A peer with the task `renew`, which writes the entry `ann` once the gate is open.
@@ -28,7 +28,7 @@ async fn start() -> (Grid, Client, Arc<Gate>) {
         while !shared.is_open.load(SeqCst) {
             std::thread::park_timeout(Duration::from_millis(1));
         }
-        context.put_value("people", b"ann", person())
+        Ok(context.put_value("people", b"ann", person())?)
     };
     let (grid, client) = one_peer(|builder| builder.partitions(1).task("renew", renew)).await;
     client.create_map("people", KeyCodec::Utf8, ValueCodec::Json, 0).await.unwrap();

@@ -2,11 +2,50 @@
 
 use super::attempt::Route;
 use super::{META_MAP, Router, catch_up_request, meta_map};
-use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, ReadLevel, Reply};
+use crate::replicas::hosting::Hosted;
+use bytes::Bytes;
+use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, ReadLevel, Reply, Slot};
+use keystead_meta::MetaView;
 use keystead_partition::check_key;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+/// Answers a series of gets from one map, and looks up the map and each partition only once.
+pub(crate) struct Getter<'a> {
+    router: &'a Router,
+    view: Arc<MetaView>,
+    map: MapDescriptor,
+    request: Command,
+    /// The partition of the last key, and its replica if that leads here.
+    last: Option<(GroupId, Option<Arc<Hosted>>)>,
+}
+
+impl Getter<'_> {
+    /// As [`Router::get_now`]. `slot` is that of the key.
+    pub(crate) fn get(&mut self, slot: Slot, wanted: &Bytes) -> Option<Reply> {
+        check_key(&self.map, wanted).ok()?;
+        let group = self.view.partition_of(slot)?.group();
+        self.last.take_if(|(last, _)| *last != group);
+        let (_, hosted) = self.last.get_or_insert_with(|| match self.router.route(group, 0) {
+            Route::Here(hosted) => (group, Some(hosted)),
+            Route::There(_) | Route::Nowhere => (group, None),
+        });
+        if let Operation::Basic(Op::Get { key, .. }) = &mut self.request.op {
+            key.clone_from(wanted);
+        }
+        hosted.as_ref()?.executor.get_now(&self.map, &self.request)
+    }
+}
 
 impl Router {
+    /// `None` if the map is unknown or replicated.
+    pub(crate) fn getter(&self, name: String) -> Option<Getter<'_>> {
+        let view = self.directory.view();
+        let map = view.map(&name).filter(|map| !map.options.replicated)?.clone();
+        let request = Command::new(Op::Get { map: name, key: Bytes::new() }, Duration::ZERO);
+        Some(Getter { router: self, view, map, request, last: None })
+    }
+
     /// Whether [`Router::catch_up`] is known to have nothing to wait for, because this peer leads the metadata.
     pub fn is_caught_up(&self) -> bool {
         static MAP: LazyLock<MapDescriptor> = LazyLock::new(meta_map);

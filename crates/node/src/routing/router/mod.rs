@@ -6,6 +6,8 @@ mod direct;
 mod fast_path;
 mod split;
 
+pub(crate) use direct::Getter;
+
 use super::availability;
 use super::availability::group_name;
 use crate::cluster::directory::{Directory, META_MAP, meta_map};

@@ -90,11 +90,13 @@ pub(super) fn stale_leader(seed: u64) -> Vec<Violation> {
         if timeout(Duration::from_secs(2), settled(&client)).await.is_err() {
             return Ok(());
         }
-        // The other follower restarts too, so that it does not campaign first.
+        // The other follower misses a term, so only the stale one can win the election after it.
         for at in (0..NAMES.len()).filter(|at| *at != stale) {
-            peers.strike(Fault::Crash(at, Death::Kill), if at == leader { 4_000 * POLL } else { 500 * POLL });
+            peers.strike(Fault::Crash(at, Death::Kill), if at == leader { 100 * POLL } else { 4_500 * POLL });
         }
-        sleep(500 * POLL).await;
+        sleep(4_400 * POLL).await;
+        peers.strike(Fault::Crash(leader, Death::Kill), Duration::from_secs(5));
+        sleep(Duration::from_secs(2)).await;
         let written = write_all(&writer, 2).await;
         freeze_views(Vec::new());
         sleep(Duration::from_secs(2)).await;

@@ -27,6 +27,11 @@ impl Bounds {
         Bounds { share: share.max(1), most: most.min(limit), least: least.min(limit) }
     }
 
+    /// The same, with a lower bound of at least one if the share is that large.
+    pub(super) fn with_one(self) -> Self {
+        Bounds { least: self.least.max(usize::from(self.share >= UNIT)).min(self.most), ..self }
+    }
+
     /// The same share, with the upper bound of another if that leaves room for it.
     pub(super) fn held_to(self, other: &Bounds) -> Self {
         let most = if other.most >= self.fair() { self.most.min(other.most) } else { self.most };

@@ -27,7 +27,8 @@ pub(super) fn leaders(
     let weights = field.weights.iter().zip(&field.leads).map(|(weight, leads)| if *leads { *weight } else { 0 });
     let items: Vec<(u64, usize)> = weights.zip(loads.iter().copied()).collect();
     let shares = fair_shares(held.iter().filter(|nodes| !nodes.is_empty()).count(), &items);
-    let bounds = shares.iter().zip(loads).map(|(share, load)| Bounds::of(*share, *load)).collect();
+    // With as many partitions as peers, the tolerance alone would let one peer lead two and another none.
+    let bounds = shares.iter().zip(loads).map(|(share, load)| Bounds::of(*share, *load).with_one()).collect();
     let nodes = field.ids.len();
     let (leader, led) = (vec![None; held.len()], vec![Vec::new(); nodes]);
     let mut leaders = Leaders { field, held, leader, led, scale: NodeLoads::new(bounds) };

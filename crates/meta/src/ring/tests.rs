@@ -99,6 +99,14 @@ fn what_a_lost_node_held_goes_to_the_one_that_comes_in_its_place() {
 }
 
 #[test]
+fn three_partitions_on_three_nodes_have_three_leaders() {
+    let nodes = plain(3);
+    let present = [[0, 1, 2], [1, 0, 2], [0, 1, 2]].map(|row| row.map(|at| nodes[at].node).to_vec());
+    let after = place(&nodes, 3, 3, &present).replicas;
+    assert_eq!(Vec::from_iter(leaders(&nodes, &after).into_values()), [1, 1, 1]);
+}
+
+#[test]
 fn weights_count_and_zero_holds_nothing() {
     let mut nodes = plain(6);
     nodes[0].weight = 2;

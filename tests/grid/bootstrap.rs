@@ -1,7 +1,7 @@
 //! Creating a grid from seed lists as operators write them, and correcting a bootstrap that is stuck.
 
 use crate::common::{TIMEOUT, addresses, free_ports, until};
-use keystead::config::{Backend, NodeConfig};
+use keystead::config::Backend;
 use keystead::net::{BoxIo, Listener, Network, TcpNetwork};
 use keystead::node::{GridService, Ports};
 use keystead::{Grid, GridBuilder};
@@ -51,7 +51,7 @@ async fn seeds_in_any_order_with_blanks_or_without_the_own_address_form_one_grid
         start(peer(&b, &[&b, &b, &c, &a], dir.path())).await,
         start(peer(&c, &[&b, &a], dir.path())).await,
     ];
-    assert_eq!(one_grid(&peers).await, NodeConfig::default().partitions as usize);
+    assert_eq!(one_grid(&peers).await, 3, "three founders start with three partitions");
     stop(peers).await;
 }
 

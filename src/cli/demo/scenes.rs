@@ -39,7 +39,11 @@ impl Scenes {
     /// Names each split as it begins, and draws the ring after the last.
     pub(super) async fn split(self, client: &Client, peers: &Peers) {
         let mut told = Vec::new();
-        while let Some(state) = client.partitioning().await.ok().filter(|state| self.shown && !state.is_settled()) {
+        loop {
+            let Some(state) = client.partitioning().await.ok().filter(|_| self.shown) else { return };
+            if state.is_settled() {
+                break;
+            }
             for change in state.changes.iter().map(ToString::to_string) {
                 if !told.contains(&change) {
                     self.say(&format!("{}Under load, {change}.", clear_line()));

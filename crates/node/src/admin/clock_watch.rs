@@ -13,6 +13,8 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_secs(5);
 /// Offsets of at least this many milliseconds are logged.
 const REPORT_MS: i64 = 500;
+/// The peers that are asked while all clocks agree.
+const SAMPLE: usize = 8;
 
 /// Monitors the offset of the wall clock.
 pub struct ClockWatch {
@@ -46,7 +48,13 @@ impl ClockWatch {
         let (mut tick, mut turn) = (clock::interval(PERIOD), 0);
         loop {
             tick.tick().await;
-            let offset = offset(self.status.clock_offsets(&mut turn).await);
+            let mut offsets = self.status.clock_offsets(&mut turn, SAMPLE).await;
+            // Only the median of all members may find a clock wrong, or right again.
+            let is_sample = self.status.directory.view().members.len() > SAMPLE + 1;
+            if is_sample && offsets.iter().chain([&self.offset_ms()]).any(|offset| offset.abs() >= REPORT_MS) {
+                offsets = self.status.clock_offsets(&mut turn, usize::MAX).await;
+            }
+            let offset = offset(offsets);
             self.offset_ms.store(offset, Ordering::Relaxed);
             if offset.abs() >= REPORT_MS {
                 let code = Code::ClockAhead;

@@ -27,8 +27,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 const FOLLOW: Duration = Duration::from_secs(1);
 /// The peers that are asked each time, while every partition seems to have a live leader. A hint that is out of date costs a redirect.
 const FOLLOW_PEERS: usize = 3;
-/// The peers whose clocks are compared each time.
-const CLOCK_PEERS: usize = 8;
 
 /// Requests a report without the per-replica part, which is large on a peer with thousands of replicas.
 const WITHOUT_GROUPS: Bytes = Bytes::from_static(&[1]);
@@ -122,8 +120,8 @@ impl Status {
 
     /// How far the clocks of some other live members are ahead of this node's, in milliseconds. Each response is assumed
     /// to have been produced at the midpoint of the round trip.
-    pub async fn clock_offsets(&self, turn: &mut usize) -> Vec<i64> {
-        let asked = self.some_others(turn, CLOCK_PEERS).into_iter().map(|node| async move {
+    pub async fn clock_offsets(&self, turn: &mut usize, most: usize) -> Vec<i64> {
+        let asked = self.some_others(turn, most).into_iter().map(|node| async move {
             let before = self.router.time().ms() as i64;
             let report = self.report_of(node, false).await?;
             let after = self.router.time().ms() as i64;

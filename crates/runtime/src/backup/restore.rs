@@ -94,11 +94,15 @@ impl Runtime {
             activate(view, PIPELINES_VERSION)
         };
         check(&self.env.cluster.view())?;
-        self.on_partitions("checking that the grid is empty", activity, |_| Job::CheckEmpty).await?;
-        self.env.cluster.change(&check).await?;
+        let check_empty = || self.on_partitions("checking that the grid is empty", activity, |_| Job::CheckEmpty);
+        check_empty().await?;
         self.split_for(manifest.files.iter().map(|file| file.bytes).sum(), activity).await?;
+        // Again, since that can take long.
+        check_empty().await?;
+        self.env.cluster.change(&check).await?;
         let spec = MapSpec::new(marker, KeyCodec::Utf8, ValueCodec::Utf8);
-        self.env.cluster.change(&|view: &MetaView| Ok(meta::new_map(view, &spec)?.changes)).await
+        let mark = |view: &MetaView| check(view).and_then(|_| Ok(meta::new_map(view, &spec)?.changes));
+        self.env.cluster.change(&mark).await
     }
 
     /// Gives an automatic grid the partitions for this much data while it is empty. Later, a split would need room for a

@@ -217,7 +217,9 @@ impl Router {
         self.forwarded.fetch_add(1, Ordering::Relaxed);
         let mut request = request.clone();
         request.deadline_ms = time.as_millis() as u32;
-        let kind = if request.op.is_read() && group != GroupId::META { kind::FORWARD_READ } else { kind::FORWARD };
+        let reads_entries =
+            request.op.is_read() && !matches!(request.op, keystead_base::types::Operation::Repartition(_));
+        let kind = if reads_entries && group != GroupId::META { kind::FORWARD_READ } else { kind::FORWARD };
         let payload = wire::encode(&TracedForward { request, hops: 1, traceparent: self.trace_context(node, span) })?;
         let transport = &self.hosting.parts.transport;
         let answer = transport.call(node, Lane::Request, group, kind, payload, time).await;

@@ -141,7 +141,8 @@ impl Router {
     pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         match self.member_here(group).filter(|hosted| !hosted.group.has_stopped()) {
             Some(hosted) => hosted.leadership().leader.map(|(_, node)| node),
-            None => self.leaders().get(&group).copied(),
+            // A hint that names this peer is from before its replica moved away.
+            None => self.leaders().get(&group).copied().filter(|node| *node != self.directory.me()),
         }
     }
 

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, RwLock};
 
 #[tokio::test]
-#[expect(clippy::await_holding_lock, reason = "the lock is what makes the tasks slow")]
 async fn other_slots_go_on_beside_more_slow_tasks_than_threads() {
     let (gate, calls) = (Arc::new(RwLock::new(())), Arc::new(AtomicUsize::new(0)));
     let (passed, counted) = (gate.clone(), calls.clone());

@@ -250,3 +250,59 @@ async fn small_limits_are_accepted_and_doctor_states_their_bounds() {
     assert!(matches!(&coarse.evidence[..], [only] if is_stated(only)), "{coarse:?}");
     grid.shutdown().await;
 }
+
+/// How many of these keys the map `cache` holds. Local reads do not count as use.
+async fn held(client: &Client, keys: impl Iterator<Item = usize>) -> usize {
+    let mut held = 0;
+    for key in keys {
+        held += usize::from(local(client, "cache", &format!("{{one}}{key}")).await.is_some());
+    }
+    held
+}
+
+async fn fill(client: &Client, keys: std::ops::Range<usize>) {
+    for keys in Vec::from_iter(keys).chunks(500) {
+        let entries = keys.iter().map(|key| (format!("{{one}}{key}"), Value::utf8("v")));
+        client.put_many("cache", entries).await.expect("evicts entries");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_evicts_the_entries_that_nobody_has_used() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let start = async || {
+        let grid = Grid::builder().listen("127.0.0.1:0").partitions(1).data(dir.path()).start().await.expect("starts");
+        grid.wait_ready(TIMEOUT).await.expect("serves");
+        let client = grid.client().await.expect("connects");
+        (grid, client)
+    };
+    let (grid, client) = start().await;
+    create(&client, "cache", MapOptions::default().max_entries(400).eviction(Eviction::Lru)).await;
+    fill(&client, 0..400).await;
+    grid.shutdown().await;
+
+    let (grid, client) = start().await;
+    for key in (0..400).step_by(20) {
+        text(&client, "cache", &format!("{{one}}{key}")).await.expect("is there");
+    }
+    for key in 400..500 {
+        fill(&client, key..key + 1).await;
+    }
+    assert_eq!(held(&client, (0..400).step_by(20)).await, 20, "the entries that were read");
+    assert!(held(&client, 400..500).await >= 90, "the new entries");
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cache_with_more_entries_than_are_tracked_keeps_no_old_ones() {
+    let grid = Grid::builder().listen("127.0.0.1:0").memory().partitions(12).start().await.expect("starts");
+    grid.wait_ready(TIMEOUT).await.expect("serves");
+    let client = grid.client().await.expect("connects");
+    // All keys are in one partition, which holds 24,000.
+    create(&client, "cache", MapOptions::default().max_entries(12 * 24_000).eviction(Eviction::Lru)).await;
+    fill(&client, 0..72_000).await;
+    let (old, new) =
+        (held(&client, (0..24_000).step_by(240)).await, held(&client, (62_000..72_000).step_by(100)).await);
+    assert!(old <= 5 && new >= 90, "{old} of 100 old entries are left, and {new} of 100 new ones");
+    grid.shutdown().await;
+}

@@ -6,7 +6,7 @@ use super::super::rows;
 use super::count;
 use super::redis::weight_of;
 use super::run::Run;
-use crate::operations::eviction::{AccessStats, MAX_TRACKED_ENTRIES, Share};
+use crate::operations::eviction::{AccessStats, SAMPLES, Share};
 use crate::state::indexes::MapSize;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
@@ -24,6 +24,8 @@ pub(super) struct Limited {
     /// The map's size, including all proposed writes. Only this run changes it.
     size: MapSize,
     uses: AccessStats,
+    /// The last row that the search for untracked entries has examined.
+    searched: Bytes,
 }
 
 /// The maps with limits that a run has accessed.
@@ -37,7 +39,9 @@ impl Run {
         self.limits.entry(map.id).or_insert_with(|| {
             let mut size = self.view.map_size(map.id);
             size.bytes += self.collections.bytes_in(map.id);
-            Limited { map: map.clone(), share, size, uses: AccessStats::default() }
+            let partitions = if map.options.replicated { 1 } else { self.maps.count_of(self.group.id()) };
+            let uses = AccessStats::new(map.options.eviction, partitions);
+            Limited { map: map.clone(), share, size, uses, searched: Bytes::new() }
         });
         true
     }
@@ -181,24 +185,39 @@ impl Run {
 
     /// Picks one entry of a map to evict.
     fn victim(&mut self, map: &MapDescriptor, spared: &BTreeSet<Bytes>, chosen: &[Bytes]) -> Option<Bytes> {
-        let eviction = map.options.eviction;
-        if eviction == Eviction::None {
+        if map.options.eviction == Eviction::None {
             return None;
         }
+        let limited = self.limits.get(&map.id)?;
+        let has_untracked = limited.size.entries > (limited.uses.tracked() + chosen.len()) as u64;
+        let untracked = has_untracked.then(|| self.untracked(map.id, SAMPLES, spared, chosen)).flatten();
         let now_ms = self.view.now_ms();
-        let limited = self.limits.get_mut(&map.id)?;
-        if let Some(row) = limited.uses.victim(eviction, now_ms, spared, &*self.random) {
-            return Some(row);
-        }
-        // Fall back to entries not accessed since this run began.
-        let chosen: BTreeSet<&Bytes> = chosen.iter().collect();
-        for row in self.replica.some_rows(map.id, self.random.next_u64(), MAX_TRACKED_ENTRIES) {
-            let is_there = self.view.row_len(&row).is_some() && !chosen.contains(&row);
-            if is_there && !limited.uses.found(&row, &*self.random) {
-                break;
+        untracked
+            .or_else(|| self.limits.get_mut(&map.id)?.uses.victim(now_ms, spared, &*self.random))
+            .or_else(|| self.untracked(map.id, 2 * MAX_VICTIMS + spared.len(), spared, chosen))
+    }
+
+    /// An entry without access statistics, among the next `most` of a walk that goes round the map.
+    fn untracked(&mut self, map: MapId, most: usize, spared: &BTreeSet<Bytes>, chosen: &[Bytes]) -> Option<Bytes> {
+        let limited = self.limits.get_mut(&map)?;
+        let (mut left, mut ends) = (most, 0);
+        // The second end of the map completes a round.
+        while left > 0 && ends < 2 {
+            let rows = self.replica.rows_after(map, &limited.searched, SAMPLES);
+            let is_end = rows.len() < SAMPLES;
+            left = left.saturating_sub(rows.len());
+            for row in rows {
+                limited.searched = row.clone();
+                let is_free = || !spared.contains(&row) && !chosen.contains(&row);
+                if !limited.uses.is_tracked(&row) && self.view.row_len(&row).is_some() && is_free() {
+                    return Some(row);
+                }
+            }
+            if is_end {
+                (limited.searched, ends) = (Bytes::new(), ends + 1);
             }
         }
-        limited.uses.victim(eviction, now_ms, spared, &*self.random)
+        None
     }
 
     /// Deletes the victims.

@@ -5,8 +5,10 @@
 //! evicts the one with the lowest 8-bit logarithmic counter: a counter at n increments with probability 1 in 10(n-5)+1,
 //! and decays by one per idle minute.
 //!
-//! Access statistics exist only in the leader's RAM, and a new leader starts without them. Followers need none, because
-//! evictions are deletions in the batch. Time and randomness are passed in.
+//! Access statistics exist only in the leader's RAM, for a bounded number of entries, and a new leader starts without
+//! them. An entry without statistics has not been used under this leader, or was the worst of a sample when the table
+//! was full, so it goes first. Followers need none, because evictions are deletions in the batch. Time and randomness
+//! are passed in.
 
 use crate::state::indexes::MapSize;
 use bytes::Bytes;
@@ -14,12 +16,12 @@ use keystead_base::clock::Random;
 use keystead_base::types::{Eviction, MapOptions};
 use std::collections::{BTreeSet, HashMap};
 
-/// Entries tracked per map and partition: about 3 MiB. Untracked entries are sampled only after the tracked ones are
-/// gone, or once they are accessed again.
-pub(crate) const MAX_TRACKED_ENTRIES: usize = 16_384;
-
+/// Entries tracked per map in the whole grid, at about 200 bytes each.
+const TRACKED_PER_GRID: usize = 196_608;
+/// A partition tracks at least this many.
+const MIN_TRACKED: usize = 16_384;
 /// Entries sampled per victim; according to Redis' documentation, ten is very close to true LRU.
-const SAMPLES: usize = 10;
+pub(crate) const SAMPLES: usize = 10;
 
 /// The initial counter, which protects a new entry from immediate eviction.
 const FIRST_COUNT: u8 = 5;
@@ -55,6 +57,8 @@ impl Share {
 struct Use {
     row: Bytes,
     at_ms: u64,
+    /// The number of the access. Many share a millisecond.
+    number: u64,
     count: u8,
 }
 
@@ -67,42 +71,46 @@ impl Use {
 }
 
 /// Access statistics of a map's entries in one partition.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct AccessStats {
+    eviction: Eviction,
+    capacity: usize,
+    accesses: u64,
     all: Vec<Use>,
     positions: HashMap<Bytes, usize>,
 }
 
 impl AccessStats {
+    /// For one of `partitions` equal partitions.
+    pub(crate) fn new(eviction: Eviction, partitions: u32) -> Self {
+        let capacity = (TRACKED_PER_GRID / partitions.max(1) as usize).max(MIN_TRACKED);
+        AccessStats { eviction, capacity, accesses: 0, all: Vec::new(), positions: HashMap::new() }
+    }
+
+    pub(crate) fn tracked(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn is_tracked(&self, row: &[u8]) -> bool {
+        self.positions.contains_key(row)
+    }
+
     /// Records a read or write of an entry.
     pub(crate) fn used(&mut self, row: &Bytes, now_ms: u64, random: &dyn Random) {
-        match self.positions.get(row).and_then(|position| self.all.get_mut(*position)) {
-            Some(known) => {
-                let count = known.count_at(now_ms);
-                let above = u64::from(count.saturating_sub(FIRST_COUNT));
-                let rises = random.next_u64().is_multiple_of(above * LOG_FACTOR + 1);
-                *known = Use { row: row.clone(), at_ms: now_ms, count: count.saturating_add(u8::from(rises)) };
-            }
-            None => self.remember(Use { row: row.clone(), at_ms: now_ms, count: FIRST_COUNT }, random),
+        self.accesses += 1;
+        if let Some(known) = self.positions.get(row).and_then(|position| self.all.get_mut(*position)) {
+            let count = known.count_at(now_ms);
+            let above = u64::from(count.saturating_sub(FIRST_COUNT));
+            let rises = random.next_u64().is_multiple_of(above * LOG_FACTOR + 1);
+            (known.at_ms, known.number, known.count) = (now_ms, self.accesses, count.saturating_add(u8::from(rises)));
+            return;
         }
-    }
-
-    /// Tracks an entry with no known access. Returns false if the table is full.
-    pub(crate) fn found(&mut self, row: &Bytes, random: &dyn Random) -> bool {
-        if self.all.len() < MAX_TRACKED_ENTRIES && !self.positions.contains_key(row) {
-            self.remember(Use { row: row.clone(), at_ms: 0, count: FIRST_COUNT }, random);
-        }
-        self.all.len() < MAX_TRACKED_ENTRIES
-    }
-
-    fn remember(&mut self, new: Use, random: &dyn Random) {
-        if self.all.len() >= MAX_TRACKED_ENTRIES {
-            let position = (random.next_u64() % MAX_TRACKED_ENTRIES as u64) as usize;
-            self.forget_at(position);
+        if self.all.len() >= self.capacity {
+            self.victim(now_ms, &BTreeSet::new(), random);
         }
         // A row's bytes are shared by vector and map, and are no part of a larger buffer.
-        self.positions.insert(new.row.clone(), self.all.len());
-        self.all.push(new);
+        self.positions.insert(row.clone(), self.all.len());
+        self.all.push(Use { row: row.clone(), at_ms: now_ms, number: self.accesses, count: FIRST_COUNT });
     }
 
     /// Stops tracking a deleted entry.
@@ -120,14 +128,8 @@ impl AccessStats {
         }
     }
 
-    /// Picks a victim that is not in `spared`, and stops tracking it.
-    pub(crate) fn victim(
-        &mut self,
-        eviction: Eviction,
-        now_ms: u64,
-        spared: &BTreeSet<Bytes>,
-        random: &dyn Random,
-    ) -> Option<Bytes> {
+    /// Picks a tracked victim that is not in `spared`, and stops tracking it.
+    pub(crate) fn victim(&mut self, now_ms: u64, spared: &BTreeSet<Bytes>, random: &dyn Random) -> Option<Bytes> {
         // Examine a small set exhaustively: samples would repeat or hit spared entries.
         let few = self.all.len() <= SAMPLES + spared.len();
         let draws = if few { self.all.len() } else { SAMPLES };
@@ -135,9 +137,9 @@ impl AccessStats {
         let worst = (0..draws).map(draw).filter(|position| !spared.contains(&self.all[*position].row)).min_by_key(
             |position| {
                 let one = &self.all[*position];
-                match eviction {
-                    Eviction::Lfu => (one.count_at(now_ms), one.at_ms),
-                    Eviction::Lru | Eviction::None => (0, one.at_ms),
+                match self.eviction {
+                    Eviction::Lfu => (one.count_at(now_ms), one.number),
+                    Eviction::Lru | Eviction::None => (0, one.number),
                 }
             },
         )?;

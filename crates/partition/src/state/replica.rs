@@ -16,7 +16,7 @@ use keystead_base::clock::Threads;
 use keystead_base::error::Result;
 use keystead_base::failpoint;
 use keystead_base::planted::{Bug, planted};
-use keystead_base::types::{GroupId, MapId, SLOTS};
+use keystead_base::types::{GroupId, MapId};
 use keystead_raft::{Committed, LogId, Outcome, StoredMembership};
 use keystead_storage::backend::{ReplicaKey, StateBackend};
 use std::ops::Bound;
@@ -194,26 +194,20 @@ impl ReplicaState {
         size
     }
 
-    /// Up to `limit` rows of a map, starting at a slot chosen by `chance` and wrapping around.
-    pub(crate) fn some_rows(&self, map: MapId, chance: u64, limit: usize) -> Vec<Bytes> {
+    /// Up to `limit` rows of a map that follow `after`. Fewer mean that the partition has no more.
+    pub(crate) fn rows_after(&self, map: MapId, after: &[u8], limit: usize) -> Vec<Bytes> {
         let state = self.read();
-        let slot_from = |slot: u16| {
-            let from = slot.to_be_bytes();
-            state.rows.range(Bound::Included(&from[..])).next().and_then(|(row, _)| rows::slot_of_row(row.as_slice()))
+        let slot_from = |from: &[u8]| {
+            state.rows.range(Bound::Included(from)).next().and_then(|(row, _)| rows::slot_of_row(row.as_slice()))
         };
-        let Some(first) = slot_from(0) else { return Vec::new() };
-        let begin = first.0 + (chance % u64::from(SLOTS - first.0)) as u16;
-        let begin = slot_from(begin).unwrap_or(first);
-        let mut found = Vec::new();
-        for from in [begin, first] {
-            let mut slot = Some(from);
-            while let Some(at) = slot {
-                let prefix = rows::map_prefix(at, map, b"");
-                let of_slot = state.rows.range(Bound::Included(&prefix)).map(|(row, _)| row.as_slice());
-                let of_slot = of_slot.take_while(|row| row.starts_with(&prefix)).take(limit - found.len());
-                found.extend(of_slot.map(Bytes::copy_from_slice));
-                slot = slot_from(at.0 + 1).filter(|_| found.len() < limit);
-            }
+        let (mut found, mut slot) = (Vec::new(), slot_from(after));
+        while let Some(at) = slot {
+            let prefix = rows::map_prefix(at, map, b"");
+            let from = if after >= &prefix[..] { Bound::Excluded(after) } else { Bound::Included(&prefix[..]) };
+            let of_slot = state.rows.range(from).map(|(row, _)| row.as_slice());
+            let of_slot = of_slot.take_while(|row| row.starts_with(&prefix)).take(limit - found.len());
+            found.extend(of_slot.map(Bytes::copy_from_slice));
+            slot = slot_from(&(at.0 + 1).to_be_bytes()).filter(|_| found.len() < limit);
         }
         found
     }

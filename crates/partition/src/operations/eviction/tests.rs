@@ -43,38 +43,35 @@ fn a_partition_has_its_share_of_a_maps_limits() {
 
 #[test]
 fn of_a_few_entries_exactly_the_one_idle_for_longest_goes() {
-    let (mut uses, rng) = (AccessStats::default(), rng());
+    let (mut uses, rng) = (AccessStats::new(Eviction::Lru, 12), rng());
     for (number, at_ms) in [(1, 10), (2, 20), (3, 30)] {
         uses.used(&row(number), at_ms, &rng);
     }
     uses.used(&row(1), 40, &rng);
-    assert_eq!(uses.victim(Eviction::Lru, 50, &none_spared(), &rng), Some(row(2)));
+    assert_eq!(uses.victim(50, &none_spared(), &rng), Some(row(2)));
     let spared = BTreeSet::from([row(3)]);
-    assert_eq!(uses.victim(Eviction::Lru, 50, &spared, &rng), Some(row(1)));
-    assert_eq!(uses.victim(Eviction::Lru, 50, &spared, &rng), None, "the written entry itself never goes");
+    assert_eq!(uses.victim(50, &spared, &rng), Some(row(1)));
+    assert_eq!(uses.victim(50, &spared, &rng), None, "the written entry itself never goes");
     uses.gone(&row(3));
     assert!(uses.all.is_empty() && uses.positions.is_empty());
 }
 
 #[test]
-fn an_entry_of_unknown_use_goes_before_any_that_was_used() {
-    let (mut uses, rng) = (AccessStats::default(), rng());
-    uses.used(&row(1), 1, &rng);
-    assert!(uses.found(&row(2), &rng));
-    assert!(uses.found(&row(1), &rng), "a known use is kept");
-    assert_eq!(uses.victim(Eviction::Lru, 50, &none_spared(), &rng), Some(row(2)));
+fn uses_within_one_millisecond_keep_their_order() {
+    let (mut uses, rng) = (AccessStats::new(Eviction::Lru, 12), rng());
+    [1, 2, 1].into_iter().for_each(|number| uses.used(&row(number), 10, &rng));
+    assert_eq!(uses.victim(10, &none_spared(), &rng), Some(row(2)));
 }
 
 /// Evicts a quarter of the entries and counts the victims in the first, hot half and in the other half.
 fn evicted(eviction: Eviction, use_well: impl Fn(&mut AccessStats, &XorShift)) -> (usize, usize) {
-    let (mut uses, rng) = (AccessStats::default(), rng());
+    let (mut uses, rng) = (AccessStats::new(eviction, 1), rng());
     for number in 0..1_000 {
         uses.used(&row(number), 1_000 + number as u64, &rng);
     }
     use_well(&mut uses, &rng);
     let good: BTreeSet<Bytes> = (0..500).map(row).collect();
-    let gone: Vec<Bytes> =
-        (0..250).map(|_| uses.victim(eviction, 10_000, &none_spared(), &rng).expect("a victim")).collect();
+    let gone: Vec<Bytes> = (0..250).map(|_| uses.victim(10_000, &none_spared(), &rng).expect("a victim")).collect();
     let of_good = gone.iter().filter(|row| good.contains(*row)).count();
     (of_good, gone.len() - of_good)
 }
@@ -105,7 +102,7 @@ fn of_many_entries_nearly_only_seldom_used_ones_go() {
 
 #[test]
 fn counters_rise_slowly_and_fall_with_time() {
-    let (mut uses, rng) = (AccessStats::default(), rng());
+    let (mut uses, rng) = (AccessStats::new(Eviction::Lru, 12), rng());
     (0..100).for_each(|_| uses.used(&row(1), 1, &rng));
     let after_100 = uses.all[0].count;
     assert!((8..=20).contains(&after_100), "{after_100}");
@@ -117,12 +114,13 @@ fn counters_rise_slowly_and_fall_with_time() {
 
 #[test]
 fn memory_of_use_is_bounded() {
-    let (mut uses, rng) = (AccessStats::default(), rng());
-    for number in 0..MAX_TRACKED_ENTRIES + 100 {
+    let (mut uses, rng) = (AccessStats::new(Eviction::Lru, 12), rng());
+    for number in 0..MIN_TRACKED + 100 {
         uses.used(&row(number), 1, &rng);
     }
-    assert_eq!((uses.all.len(), uses.positions.len()), (MAX_TRACKED_ENTRIES, MAX_TRACKED_ENTRIES));
-    assert!(!uses.found(&row(MAX_TRACKED_ENTRIES + 500), &rng));
+    assert_eq!((uses.all.len(), uses.positions.len()), (MIN_TRACKED, MIN_TRACKED));
+    let forgotten_late = (MIN_TRACKED / 2..MIN_TRACKED + 100).filter(|number| !uses.is_tracked(&row(*number)));
+    assert!(forgotten_late.count() <= 2, "the idle entries are forgotten");
     for (at, one) in uses.all.iter().enumerate() {
         assert_eq!(uses.positions.get(&one.row), Some(&at));
     }

@@ -124,6 +124,10 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::StepLostInSharedEntry, scenario: "pipelines", checks: LEDGER, quick: false },
     Mutant { bug: Bug::SlowTaskUnlocked, scenario: "repartition", checks: TWICE, quick: false },
     Mutant { bug: Bug::RestartCancelled, scenario: "cancelled-pipeline", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::FreshMarks, scenario: "pipelines", checks: LEDGER, quick: false },
+    Mutant { bug: Bug::OvertakeParent, scenario: "pipelines", checks: LEDGER, quick: false },
+    Mutant { bug: Bug::OutboxNotRerouted, scenario: "pipelines", checks: LEDGER, quick: false },
+    Mutant { bug: Bug::SkipBacklog, scenario: "views", checks: &["views equal a recomputation"], quick: false },
 ];
 
 /// Plants a bug in this process.

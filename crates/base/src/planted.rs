@@ -102,11 +102,19 @@ pub enum Bug {
     SlowTaskUnlocked,
     /// A leader with stale metadata starts a cancelled pipeline on its deleted rows.
     RestartCancelled,
+    /// The new parts of a shard do not know which records it has processed.
+    FreshMarks,
+    /// They emit before its older output has been delivered.
+    OvertakeParent,
+    /// Its older output goes to the shards that had the keys before.
+    OutboxNotRerouted,
+    /// They leave out the changes of a map that it had yet to process.
+    SkipBacklog,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 47] = [
+    pub const ALL: [Bug; 51] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -154,6 +162,10 @@ impl Bug {
         Bug::StepLostInSharedEntry,
         Bug::SlowTaskUnlocked,
         Bug::RestartCancelled,
+        Bug::FreshMarks,
+        Bug::OvertakeParent,
+        Bug::OutboxNotRerouted,
+        Bug::SkipBacklog,
     ];
 
     /// Its name on the command line.
@@ -206,6 +218,10 @@ impl Bug {
             Bug::StepLostInSharedEntry => "step-lost-in-shared-entry",
             Bug::SlowTaskUnlocked => "slow-task-unlocked",
             Bug::RestartCancelled => "restart-cancelled",
+            Bug::FreshMarks => "fresh-marks",
+            Bug::OvertakeParent => "overtake-parent",
+            Bug::OutboxNotRerouted => "outbox-not-rerouted",
+            Bug::SkipBacklog => "skip-backlog",
         }
     }
 

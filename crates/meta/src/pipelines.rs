@@ -85,6 +85,12 @@ pub struct PipelineRow {
     /// The number of its shards, unless that is the grid's first number of partitions. It belongs to format version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<u32>,
+    /// The numbers that it had before its shards were split, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_shards: Vec<u32>,
+    /// The number that its shards are being split to. It does not run meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub splitting_to: Option<u32>,
     #[serde(flatten)]
     pub extra: Extra,
 }
@@ -296,4 +302,4 @@ pub fn rename(view: &MetaView, present: &Versioned<PipelineRow>, row: &PipelineR
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

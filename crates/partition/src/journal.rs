@@ -55,6 +55,8 @@ pub struct Follower {
 pub enum Following {
     /// The named pipeline follows this map from now on.
     Join(MapId, String),
+    /// A part of this follower's shard follows the map from now on. Its scan leaves out what the follower's would.
+    Continue(Follower),
     /// It has reached this position.
     Advance(u64),
     /// Its pipeline has this name now.
@@ -141,7 +143,7 @@ fn segment_row((map, slots): JournalId, end: u64) -> Bytes {
 }
 
 /// Adds a change to the content of a segment.
-pub(crate) fn put_change(content: &mut Vec<u8>, row: &[u8], value: Option<&Bytes>) {
+pub fn put_change(content: &mut Vec<u8>, row: &[u8], value: Option<&Bytes>) {
     varint::put_bytes(content, row);
     varint::put_bytes(content, value.map_or(&[], |value| value));
 }

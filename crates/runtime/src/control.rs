@@ -177,6 +177,8 @@ impl Runtime {
             restore: None,
             checkpoints: None,
             shards: None,
+            former_shards: Vec::new(),
+            splitting_to: None,
             extra: Default::default(),
         };
         let bytes = meta::Row::encode(&row)?;
@@ -193,7 +195,7 @@ impl Runtime {
 
     /// Creates the maps that a pipeline writes, or checks that they take what it writes. Those that it follows must exist.
     pub(super) async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
-        let layout = Layout::with_shards(row, 1);
+        let layout = Layout::of_ids(row);
         row.followed_maps().try_for_each(|map| followed_map(&self.env.cluster.view(), map).map(drop))?;
         for (node, sink) in row.graph.nodes.iter().enumerate() {
             let (Role::MapSink { key, codec, .. }, Some(name)) = (&sink.role, layout.map_name(node)) else { continue };

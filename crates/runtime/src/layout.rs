@@ -5,7 +5,7 @@
 use keystead_base::types::{PartitionId, SlotRange};
 use keystead_meta::pipelines::PipelineRow;
 use keystead_meta::{MetaView, ring};
-use keystead_stream::engine::{DEAD_LETTERS, Graph, Role};
+use keystead_stream::engine::{DEAD_LETTERS, Graph, Role, Shards};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -18,7 +18,9 @@ pub(super) struct Layout {
     pub name: String,
     pub launch: u64,
     pub graph: Graph,
+    /// The count of `numbers`.
     pub shards: u32,
+    pub numbers: Shards,
     /// Whether its map sink stores Redis hashes.
     pub writes_hashes: bool,
     /// The first id of each node, and the end of the last.
@@ -27,16 +29,22 @@ pub(super) struct Layout {
 
 impl Layout {
     pub fn new(row: &PipelineRow, view: &MetaView) -> Self {
-        Layout::with_shards(row, view.shards(row))
+        Layout::with_shards(row, view.shard_numbers(row))
     }
 
-    pub fn with_shards(row: &PipelineRow, shards: u32) -> Self {
+    /// For ids and maps, which do not depend on the shards.
+    pub fn of_ids(row: &PipelineRow) -> Self {
+        Layout::with_shards(row, Shards::new(&[], 1))
+    }
+
+    pub fn with_shards(row: &PipelineRow, numbers: Shards) -> Self {
         let (name, graph) = (row.name.clone(), row.graph.clone());
         Layout {
             name,
             launch: row.launch,
             writes_hashes: row.kind == crate::builtin::hashes::KIND,
-            shards,
+            shards: numbers.count(),
+            numbers,
             ids: boundaries(&graph, row.ids.start),
             graph,
         }
@@ -44,7 +52,7 @@ impl Layout {
 
     /// The slots of a shard.
     pub fn slots(&self, shard: u32) -> SlotRange {
-        ring::slot_range(PartitionId(shard), self.shards).into()
+        slots_of(&self.numbers, shard)
     }
 
     /// The number of ids that a graph needs.
@@ -92,8 +100,11 @@ impl Layout {
 
     /// The shard in which one of a node's senders runs.
     pub fn host(&self, node: usize, sender: u32) -> u32 {
+        let among = |shards: u32| (self.home() + node as u32 + sender % shards) % shards;
         match self.graph.nodes[node].role {
-            Role::Source { .. } | Role::Push { .. } => (self.home() + node as u32 + sender % self.shards) % self.shards,
+            Role::Source { .. } => among(self.shards),
+            // Its rows stay where they are when shards split.
+            Role::Push { .. } => among(self.numbers.at_launch()),
             _ => sender,
         }
     }
@@ -106,6 +117,12 @@ impl Layout {
             _ => return vec![shard],
         };
         (0..splits).filter(|split| self.host(node, *split) == shard).collect()
+    }
+
+    /// The sender of a node that steps in a shard, and so has an outbox there.
+    pub fn stage_in(&self, node: usize, shard: u32) -> Option<u32> {
+        let steps = !self.is_external(node) && !matches!(self.graph.nodes[node].role, Role::Source { .. });
+        steps.then(|| self.senders(node, shard).first().copied()).flatten()
     }
 
     /// Whether a stage's only input is one split. Its records then arrive in order, each with the split's watermark.
@@ -168,6 +185,10 @@ impl Layout {
     pub fn commit_interval(&self) -> Duration {
         Duration::from_millis(self.graph.commit_interval_ms)
     }
+}
+
+pub(super) fn slots_of(shards: &Shards, shard: u32) -> SlotRange {
+    ring::slot_range(PartitionId(shards.range_of(shard)), shards.count()).into()
 }
 
 /// Whether a node is a source of SQL's constant rows, which ends at once.

@@ -27,6 +27,7 @@ mod runtime;
 mod savepoint;
 mod service;
 mod shard;
+mod split;
 mod stored;
 
 pub use backup::BackupAction;

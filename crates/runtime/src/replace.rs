@@ -79,9 +79,10 @@ fn switch(
             .unwrap_or_else(|| Error::new(Code::ConditionFailed, "the new pipeline was paused")));
     }
     let (ids, checkpoints) = (present.row.ids.clone(), old.and_then(|old| old.checkpoints.clone()));
-    let row = PipelineRow { launch: standby.launch, ids, checkpoints, shards: present.row.shards, ..wanted.clone() };
+    let PipelineRow { launch, shards, former_shards, splitting_to, .. } = present.row.clone();
+    let row = PipelineRow { launch, ids, checkpoints, shards, former_shards, splitting_to, ..wanted.clone() };
     let (mut changes, mut swapped) = ([also(view)?, pipelines::rename(view, present, &row)?].concat(), Vec::new());
-    let layouts = [Layout::with_shards(wanted, 1), Layout::with_shards(standby, 1)];
+    let layouts = [Layout::of_ids(wanted), Layout::of_ids(standby)];
     for (name, other) in
         (0..row.graph.nodes.len()).filter_map(|node| layouts[0].map_name(node).zip(layouts[1].map_name(node)))
     {

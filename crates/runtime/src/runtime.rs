@@ -13,7 +13,7 @@ use super::pool::Pool;
 use super::savepoint::{self, Gates, Operations, SavepointSettings};
 use super::shard::ShardPort;
 use super::stored::ProgressRow;
-use super::{cleanup, lock};
+use super::{cleanup, lock, split};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use keystead_base::clock::{self, Random, Threads, WallClock};
@@ -126,7 +126,7 @@ impl Runtime {
         Box::pin(async move {
             let cluster = &self.env.cluster;
             let mut views = cluster.watch_view();
-            let (mut cleaning, mut advertising): (Option<Task>, Option<Task>) = (None, None);
+            let [mut cleaning, mut advertising, mut splitting]: [Option<Task>; 3] = Default::default();
             let _stop = StopOnDrop(self);
             loop {
                 let view = views.borrow_and_update().clone();
@@ -138,6 +138,9 @@ impl Runtime {
                     }
                     if advertising.as_ref().is_none_or(Task::is_finished) {
                         advertising = self.advertise(&view);
+                    }
+                    if splitting.is_none() {
+                        splitting = self.myself.upgrade().map(|runtime| spawn(split::work(runtime)));
                     }
                 }
                 tokio::select! {
@@ -151,7 +154,8 @@ impl Runtime {
     }
 
     fn reconcile(&self, view: &MetaView) {
-        let wanted = || view.extensions.pipelines.all().filter(|each| each.row.state == PipelineState::Running);
+        let runs = |row: &PipelineRow| row.state == PipelineState::Running && row.splitting_to.is_none();
+        let wanted = || view.extensions.pipelines.all().filter(|each| runs(&each.row));
         let launches: BTreeSet<u64> = view.extensions.pipelines.all().map(|each| each.row.launch).collect();
         lock(&self.env.totals).retain(|(launch, _), _| launches.contains(launch));
         lock(&self.env.writers).retain(|(launch, ..), _| launches.contains(launch));
@@ -264,10 +268,12 @@ impl Runtime {
         }))
     }
 
-    /// Takes a frame from another peer. One for a pipeline that does not run here is dropped.
+    /// Takes a frame from another peer. One for a pipeline that does not run here with the same shards is dropped.
     pub fn receive_frame(&self, from: NodeId, frame: &Bytes) -> Result<()> {
-        let (launch, epoch, messages) = decode_frame(frame)?;
-        if let Some(Ok(launched)) = self.launched(launch) {
+        let (generation, epoch, messages) = decode_frame(frame)?;
+        if let Some(Ok(launched)) = self.launched(generation.launch)
+            && launched.hub.generation() == generation
+        {
             launched.hub.receive(from, epoch, messages);
         }
         Ok(())

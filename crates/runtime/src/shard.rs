@@ -1,8 +1,8 @@
 //! A pipeline's shard: a range of slots within one partition, and the rows that belong to none of its slots.
 //!
 //! Operators and the runtime name those rows by the slot number of operator state. In the partition they have a number
-//! of their shard's own, so that they move with its keys in a split or merge. Only a shard that is a whole partition of
-//! the grid's bootstrap stores them unchanged, as format version 2 does.
+//! of their shard's own, so that they move with its keys in a split or merge. Only a shard that was launched as a whole
+//! partition of the grid's bootstrap stores them unchanged, as format version 2 does.
 
 use crate::cluster::Cluster;
 use crate::layout::Layout;
@@ -122,6 +122,16 @@ impl ShardPort {
         self.port.commit(commit).await
     }
 
+    /// The port of one of its shard's parts, which has these slots.
+    pub fn of_part(&self, slots: SlotRange) -> ShardPort {
+        let mut part = self.clone();
+        if slots.first != self.rows.slots.first {
+            (part.rows.own, part.rows.is_first) = (rows::shard_wide(slots.first), false);
+        }
+        part.rows.slots = slots;
+        part
+    }
+
     /// Changes when a journal of the partition has grown.
     pub fn journals(&self) -> watch::Receiver<()> {
         self.port.journals.clone()
@@ -156,7 +166,8 @@ impl dyn Cluster {
         let range =
             view.range_at(slots.first).filter(|range| shard < layout.shards && slots.last <= range.slots().last)?;
         let (port, is_child) = (self.run(range.id)?, view.is_child(range.id));
-        let own = if is_child || range.slots() != slots { rows::shard_wide(slots.first) } else { Scope::OPERATOR.slot };
+        let was_whole = !is_child && range.count == layout.numbers.at_launch() && shard < range.count;
+        let own = if was_whole { Scope::OPERATOR.slot } else { rows::shard_wide(slots.first) };
         let rows = ShardRows { replica: port.rows.clone(), slots, own, is_first: range.slots().first == slots.first };
         // A child's id is above those of its parents.
         let term = if is_child { u64::from(range.id.0) << 32 | port.term } else { port.term };

@@ -67,7 +67,7 @@ impl Default for ProgressRow {
 }
 
 impl ProgressRow {
-    fn key(id: u32, sender: u32) -> RowKey {
+    pub fn key(id: u32, sender: u32) -> RowKey {
         rows::key(Table::Progress, id, Scope::OPERATOR, &sender.to_be_bytes())
     }
 
@@ -127,7 +127,7 @@ pub(super) struct CutRow {
 }
 
 /// A row about the whole pipeline. Its sub-key is shorter than those of its first node's progress.
-fn own_key(layout: &Layout, name: &[u8; 3]) -> RowKey {
+pub(super) fn own_key(layout: &Layout, name: &[u8; 3]) -> RowKey {
     rows::key(Table::Progress, layout.progress(0), Scope::OPERATOR, name)
 }
 
@@ -168,7 +168,7 @@ pub(super) fn mark_restored(layout: &Layout, writes: &mut Writes) {
     writes.put(&own_key(layout, b"res"), &[VERSION]);
 }
 
-fn seen_key(id: u32, split: u32) -> RowKey {
+pub(super) fn seen_key(id: u32, split: u32) -> RowKey {
     rows::key(Table::Progress, id, Scope::OPERATOR, &[&split.to_be_bytes()[..], &[SEEN]].concat())
 }
 
@@ -218,6 +218,17 @@ impl OutboxRow {
     pub fn load_inherited(rows: &ShardRows, id: u32) -> Result<Vec<Self>> {
         let found = rows.scan(&rows::key(Table::Outbox, id, INHERITED, &[]), None, usize::MAX)?;
         found.iter().map(|(row, value)| Self::read(row, value)).collect()
+    }
+
+    pub fn has_inherited(rows: &ShardRows, id: u32) -> bool {
+        !rows.lengths(&rows::key(Table::Outbox, id, INHERITED, &[]), None, 1).is_empty()
+    }
+
+    /// The end of the first row that ends after a position.
+    pub fn first_end(rows: &ShardRows, id: u32, after: u64) -> Option<u64> {
+        let prefix = rows::key(Table::Outbox, id, Scope::OPERATOR, &[]);
+        let (row, _) = rows.lengths(&prefix, Some(&Self::key(id, after)), 1).pop()?;
+        row.last_chunk().copied().map(u64::from_be_bytes)
     }
 
     pub fn store(&self, id: u32, writes: &mut Writes) {
@@ -273,7 +284,7 @@ impl OutboxRow {
     }
 }
 
-fn damaged(what: &str) -> Error {
+pub(super) fn damaged(what: &str) -> Error {
     Error::new(Code::CorruptRow, format!("a pipeline's {what} row cannot be decoded"))
 }
 

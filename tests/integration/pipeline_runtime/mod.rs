@@ -8,6 +8,7 @@ mod placement;
 mod refusing_sinks;
 mod reviews;
 mod savepoints;
+mod splits;
 #[cfg(feature = "sql")]
 mod sql;
 mod time;

@@ -12,6 +12,7 @@ use crate::simulation::Simulation;
 use crate::{tally, trace};
 use keystead::Client;
 use keystead::clock::sleep;
+use keystead::meta::MetaView;
 use std::time::Duration;
 
 /// The counts that one run moves between. Each divides the next.
@@ -61,13 +62,15 @@ pub(super) fn start(
         let unfinished = state.err().filter(|state| !(may_wait && state.contains("too few peers")));
         records.violations.borrow_mut().extend(unfinished.map(|what| Violation { check: "repartitioning ends", what }));
         tally::operations("splits and merges", committed() as usize);
+        let of_shards = |view: &MetaView| view.extensions.pipelines.all().map(|it| it.row.former_shards.len()).sum();
+        tally::operations("splits of shards", survey::facts(&records).map_or(0, |view| of_shards(&view)));
     });
 }
 
 async fn change_counts(life: &Life, client: &Client, (seed, quiet_from): (u64, Duration), counts: &[u32]) {
     let mut dice = Dice::new(seed, "splitter");
-    // A pipeline that is launched after the first request has more shards than partitions.
-    sleep(Duration::from_millis(*dice.pick(&[0, 1_500]))).await;
+    // A pipeline that is launched after the first request has more shards than partitions. Others must split theirs.
+    sleep(Duration::from_millis(*dice.pick(&[0, 1_500, 2_500, 3_500]))).await;
     while trace::now() < quiet_from {
         let count = *dice.pick(counts);
         let set = client.set_partitions(count).await;

@@ -1,6 +1,7 @@
 //! Computes the row changes that begin, commit and abandon splits and merges. Pure.
 
 use super::policy::MEMORY_SHARE;
+use super::shards::{check_divisible, check_fit};
 use super::{Change, Range, TableRow, store};
 use crate::codec::Extra;
 use crate::moves::{candidates, has_quorum};
@@ -60,15 +61,7 @@ pub(super) fn check_count(view: &MetaView, table: &TableRow, count: u32) -> Resu
             return refuse(what, &format!("change the count by a factor of at most {MAX_FACTOR} at a time"));
         }
     }
-    check_shards(view, count)
-}
-
-pub(super) fn check_shards(view: &MetaView, count: u32) -> Result<()> {
-    let mut pipelines = view.extensions.pipelines.all().map(|each| (&each.row.name, view.shards(&each.row)));
-    let Some((name, shards)) = pipelines.find(|(_, shards)| !shards.is_multiple_of(count)) else { return Ok(()) };
-    let what = format!("the {shards} shards of the pipeline {name:?} cannot be spread over {count} partitions");
-    Err(Error::new(Code::ConditionFailed, what)
-        .remedy("choose a divisor of its shards, or stop it with a savepoint and restore it afterwards"))
+    check_divisible(view, count)
 }
 
 /// A restore marks the partitions that it has loaded.
@@ -88,7 +81,7 @@ impl MetaView {
                 Error::new(Code::ConditionFailed, "rebalancing is paused").remedy("run `keystead rebalance resume`"),
             );
         }
-        let checked = check_shards(self, self.partition_table()?.wanted).and(check_no_restore(self));
+        let checked = check_divisible(self, self.partition_table()?.wanted).and(check_no_restore(self));
         checked.and(self.check_takers(|_| true)).err()
     }
 
@@ -152,7 +145,9 @@ fn due(table: &TableRow) -> impl Iterator<Item = (&[Range], std::ops::Range<u32>
 /// # Errors
 /// `NotReady` before the bootstrap.
 pub fn begin(view: &MetaView, liveness: &Liveness, now_ms: u64) -> Result<Option<(Change, Vec<RowChange>)>> {
-    let is_due = |table: &&TableRow| due(table).next().is_some() && view.repartition_obstacle().is_none();
+    let is_due = |table: &&TableRow| {
+        due(table).next().is_some() && view.repartition_obstacle().is_none() && check_fit(view, table.wanted).is_ok()
+    };
     let Some((table, grid)) = view.partition_table().filter(is_due).zip(view.grid.as_ref()) else { return Ok(None) };
     let mut nodes = candidates(view, liveness);
     nodes.retain(|node| node.weight > 0 && liveness.alive.contains(&node.node) && !liveness.full.contains(&node.node));
@@ -216,7 +211,7 @@ pub fn commit(
     now_ms: u64,
 ) -> Result<Vec<RowChange>> {
     let Some((mut table, change)) = take_pending(view, number) else { return Ok(Vec::new()) };
-    change.children.iter().try_for_each(|child| check_shards(view, child.count))?;
+    change.children.iter().try_for_each(|child| check_fit(view, child.count))?;
     check_no_restore(view)?;
     table.ranges.retain(|range| !change.parents.contains(range));
     table.ranges.extend(&change.children);

@@ -5,15 +5,16 @@
 
 mod changes;
 mod policy;
+mod shards;
 #[cfg(test)]
 mod tests;
 
 pub use changes::{KEEP_RETIRED_MS, MAX_FACTOR, RESTORE_MARKER, abandon, begin, commit, set_count, tidy};
 pub use policy::{Demand, Proposal, SATURATED_PERCENT, adopt, count_for_peers, mark_automatic, propose};
+pub use shards::{begin_shard_split, end_shard_split, note_shard_obstacle};
 
 use crate::codec::Extra;
-use crate::pipelines::TABLES_VERSION;
-use crate::pipelines::{PipelineRow, change};
+use crate::pipelines::change;
 use crate::view::read;
 use crate::{MetaView, Row, RowChange, Versioned, ring};
 use keystead_base::error::Result;
@@ -25,8 +26,6 @@ use std::collections::BTreeMap;
 const KEY: &str = "partitions";
 /// A field of the grid's row: it was created without a count. The table's row overrides it.
 const AUTOMATIC: &str = "automatic_partitions";
-/// A new pipeline has at least this many shards, so that a few partitions do not limit its parallelism.
-const LEAST_SHARDS: u32 = 12;
 
 /// A partition with the slots of number `index` among `count` equal ranges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +97,7 @@ pub struct TableRow {
     pub is_automatic: bool,
     /// Why it is wanted.
     pub reason: String,
-    /// Why the last change was abandoned, unless a later one has been committed.
+    /// Why the last change was abandoned or could not begin, unless a later one has been committed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -269,26 +268,11 @@ impl MetaView {
     pub fn is_repartitioning(&self) -> bool {
         let is_due =
             |table: &TableRow| table.wanted > 0 && table.ranges.iter().any(|range| range.count != table.wanted);
+        // Shards can wait long for their split, which must not hold up the moves of replicas.
+        let is_ready = |table: &TableRow| is_due(table) && shards::check_fit(self, table.wanted).is_ok();
         !self.pending_changes().is_empty()
-            || self.partition_table().is_some_and(is_due) && self.repartition_obstacle().is_none()
-    }
-
-    /// The number of a pipeline's shards. Each lies within one partition.
-    pub fn shards(&self, pipeline: &PipelineRow) -> u32 {
-        pipeline.shards.unwrap_or(self.first_partitions()).max(1)
-    }
-
-    /// The number of shards of a pipeline that is launched now.
-    pub fn shards_at_launch(&self) -> u32 {
-        let mut shards = match self.partition_table() {
-            Some(table) => table.counts().max().unwrap_or(1),
-            None if self.has_automatic_count() && !self.has_member_before(TABLES_VERSION) => self.first_partitions(),
-            None => return self.first_partitions(),
-        };
-        while shards < LEAST_SHARDS {
-            shards = if LEAST_SHARDS.is_multiple_of(shards) { LEAST_SHARDS } else { 2 * shards };
-        }
-        shards
+            || self.partition_table().is_some_and(is_ready) && self.repartition_obstacle().is_none()
+            || self.extensions.pipelines.all().any(|each| each.row.splitting_to.is_some())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Chooses the number of partitions for a grid's peers, data and load. Pure.
 
-use super::changes::{check_count, check_shards, table_of};
+use super::changes::{check_count, table_of};
+use super::shards::check_divisible;
 use super::{AUTOMATIC, TableRow, store};
 use crate::codec::Row;
 use crate::pipelines::{TABLES_VERSION, activate};
@@ -100,7 +101,7 @@ pub fn propose(view: &MetaView, demand: Demand) -> Option<Proposal> {
     let reachable = all.into_iter().filter(|count| check_count(view, table, *count).is_ok());
     let count = reachable.min_by_key(|count| (count.abs_diff(needed), *count > needed)).unwrap_or(table.wanted);
     let count = count.clamp(needed.min(table.wanted), needed.max(table.wanted));
-    if let Some(obstacle) = check_shards(view, needed).err().filter(|_| count < needed) {
+    if let Some(obstacle) = check_divisible(view, needed).err().filter(|_| count < needed) {
         reason += &format!(", but {}", obstacle.what);
     }
     Some(Proposal { count, reason })

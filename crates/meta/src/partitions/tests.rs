@@ -3,7 +3,8 @@
 use super::super::testing::Rows;
 use super::super::{Liveness, formed, member_change, pause};
 use super::*;
-use crate::pipelines::{Capabilities, TABLES_VERSION};
+use crate::pipelines::tests::pipeline;
+use crate::pipelines::{Capabilities, TABLES_VERSION, launch};
 use crate::rows::MemberRow;
 use keystead_base::error::Code;
 use keystead_base::types::{GroupId, Incarnation};
@@ -169,4 +170,32 @@ fn the_row_has_these_bytes() {
         r#""bytes":0}]}"#
     );
     assert_eq!(String::from_utf8_lossy(&rows.rows[KEY].1), golden);
+}
+
+#[test]
+fn partitions_split_only_after_the_shards_of_every_pipeline() {
+    let mut rows = grid(3, 2);
+    rows.write_all(&launch(&rows.view(), &pipeline("p")).expect("launches"));
+    set(&mut rows, Some(6));
+    let present = |rows: &Rows| rows.view().extensions.pipelines.get("p").expect("launched").clone();
+    assert_eq!((begin_next(&mut rows), rows.view().repartition_obstacle()), (None, None));
+    assert!(!rows.view().is_repartitioning(), "moves go on while the shards wait");
+
+    assert_eq!(begin_shard_split(&rows.view(), "p", present(&rows).revision + 1), Ok(Vec::new()));
+    rows.write_all(&begin_shard_split(&rows.view(), "p", present(&rows).revision).expect("encodes"));
+    assert_eq!((present(&rows).row.splitting_to, begin_next(&mut rows)), (Some(6), None));
+    rows.write_all(&end_shard_split(&rows.view(), u64::MAX, 6).expect("encodes"));
+    let row = present(&rows).row;
+    assert_eq!((row.shards, &row.former_shards[..], row.splitting_to), (Some(6), &[2][..], None));
+    assert_eq!(std::iter::from_fn(|| commit_next(&mut rows)).count(), 2);
+}
+
+#[test]
+fn state_that_only_its_operator_could_divide_keeps_the_count() {
+    let (mut rows, mut row) = (grid(3, 2), pipeline("p"));
+    row.graph.nodes[1].states[0].key = None;
+    rows.write_all(&launch(&rows.view(), &row).expect("launches"));
+    let refusal = set_count(&rows.view(), Some(4)).expect_err("has 2 shards");
+    assert!(refusal.code == Code::ConditionFailed && refusal.what.contains("state b/v has no keys"), "{refusal}");
+    set(&mut rows, Some(1));
 }

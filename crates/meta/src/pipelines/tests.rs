@@ -7,7 +7,7 @@ use keystead_base::types::Incarnation;
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::{Edge, Node, Role, Routing, StateSpec};
 
-fn pipeline(name: &str) -> PipelineRow {
+pub(crate) fn pipeline(name: &str) -> PipelineRow {
     let source = Role::Source { splits: 1, idle_after_ms: None };
     let state = StateSpec { name: "v".to_owned(), kind: "value".to_owned(), key: Some(KeyFormat::U64) };
     let node = |uid: &str, role, states| Node { uid: uid.to_owned(), label: "l".to_owned(), role, states };
@@ -27,6 +27,8 @@ fn pipeline(name: &str) -> PipelineRow {
         restore: None,
         checkpoints: None,
         shards: None,
+        former_shards: Vec::new(),
+        splitting_to: None,
         extra: Extra::new(),
     }
 }

@@ -14,6 +14,7 @@ use keystead_base::error::Result;
 use keystead_stream::Timestamp;
 use keystead_stream::engine::Role;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Acquire};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
@@ -60,14 +61,25 @@ pub(crate) struct Endpoint {
     pub wake: Arc<Notify>,
     /// Wakes the sinks after a step.
     pub stepped: Notify,
+    /// After a split, a bit for each node whose older output is undelivered, and has no known end.
+    pub undelivered: AtomicU64,
+    pub unbounded: AtomicU64,
     layout: Arc<Layout>,
     shared: Mutex<Shared>,
 }
 
 impl Endpoint {
     pub fn new(layout: Arc<Layout>, shard: u32, port: ShardPort, start: u64) -> Self {
-        let (wake, stepped, shared) = Default::default();
-        Endpoint { shard, port, start, wake, stepped, layout, shared }
+        let (wake, stepped, undelivered, unbounded, shared) = Default::default();
+        Endpoint { shard, port, start, wake, stepped, undelivered, unbounded, layout, shared }
+    }
+
+    pub fn has_older_output(&self) -> bool {
+        self.undelivered.load(Acquire) != 0
+    }
+
+    pub fn is_unbounded(&self, node: usize) -> bool {
+        self.unbounded.load(Acquire) >> node & 1 != 0
     }
 
     pub fn shared(&self) -> MutexGuard<'_, Shared> {
@@ -138,6 +150,13 @@ impl Endpoint {
         let is_drained = |node: usize| self.port.rows.pipeline_size(self.layout.outbox(node)).entries == 0;
         let done = nodes.iter().all(|promise| promise.watermark == Timestamp::MAX)
             && (0..nodes.len()).filter(|node| graph.nodes[*node].role != Role::Subscription).all(is_drained);
-        Report { shard: self.shard, term: self.port.term, start: self.start, done, nodes }
+        Report {
+            shard: self.shard,
+            term: self.port.term,
+            start: self.start,
+            done,
+            older: self.undelivered.load(Acquire),
+            nodes,
+        }
     }
 }

@@ -3,13 +3,14 @@
 
 use super::endpoint::Endpoint;
 use super::link::Link;
-use super::message::{Message, Report};
+use super::message::{Generation, Message, Report};
 use super::promises::Promises;
 use crate::cluster::Cluster;
 use crate::layout::Layout;
 use crate::lock;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Error;
+use keystead_base::planted::{Bug, planted};
 use keystead_base::types::NodeId;
 use keystead_stream::Timestamp;
 use std::collections::BTreeMap;
@@ -59,6 +60,8 @@ pub(crate) struct Hub {
     state: Mutex<State>,
     /// By node; see [`Promises::watermarks`].
     watermarks: Vec<AtomicI64>,
+    /// By shard: a bit for each node that is known to have delivered its output from before the last split.
+    delivered: Vec<AtomicU64>,
     conclusion: watch::Sender<Option<Conclusion>>,
 }
 
@@ -72,7 +75,19 @@ impl Hub {
         };
         let watermarks = layout.graph.nodes.iter().map(|_| AtomicI64::new(Timestamp::MIN.0)).collect();
         let conclusion = watch::Sender::new(None);
-        Hub { me: cluster.me(), epoch, layout, cluster, state: Mutex::new(state), watermarks, conclusion }
+        let delivered = (0..layout.shards).map(|_| AtomicU64::new(0)).collect();
+        Hub { me: cluster.me(), epoch, layout, cluster, state: Mutex::new(state), watermarks, delivered, conclusion }
+    }
+
+    pub fn generation(&self) -> Generation {
+        let Layout { launch, shards, numbers, .. } = &*self.layout;
+        Generation { launch: *launch, shards: Some(*shards).filter(|_| !numbers.former().is_empty()) }
+    }
+
+    /// Whether a stage of a new part must not run yet. Its output could overtake its parent's for the same keys.
+    pub fn awaits_parent(&self, shard: u32, node: usize) -> bool {
+        let parent = self.layout.numbers.recent_parent(shard).filter(|_| !planted(Bug::OvertakeParent));
+        parent.is_some_and(|parent| self.delivered[parent as usize].load(Ordering::Acquire) >> node & 1 == 0)
     }
 
     /// A stage's input watermark; for a source, the watermark that its idle splits may assume.
@@ -151,13 +166,14 @@ impl Hub {
         state
             .links
             .entry(node)
-            .or_insert_with(|| Link::new(node, self.layout.launch, self.epoch.clone(), self.cluster.clone()))
+            .or_insert_with(|| Link::new(node, self.generation(), self.epoch.clone(), self.cluster.clone()))
     }
 
     fn take_report(&self, state: &mut State, node: NodeId, report: &Report) {
         state.promises.take(report);
         let now = Instant::now();
         let Some(route) = state.routes.get_mut(report.shard as usize) else { return };
+        self.delivered[report.shard as usize].fetch_or(!report.older, Ordering::AcqRel);
         if route.is_some_and(|known| known.term > report.term && now < known.heard + ROUTE_EXPIRES) {
             return;
         }

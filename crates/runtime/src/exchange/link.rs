@@ -2,7 +2,7 @@
 //!
 //! A frame is answered on receipt. After a failure the queue is dropped: probes and reports repair the loss.
 
-use super::message::{Message, encode_frame};
+use super::message::{Generation, Message, encode_frame};
 use crate::cluster::{Call, Cluster};
 use crate::lock;
 use keystead_base::clock;
@@ -28,7 +28,7 @@ struct Queue {
 
 pub(super) struct Link {
     pub node: NodeId,
-    launch: u64,
+    generation: Generation,
     epoch: Arc<AtomicU64>,
     cluster: Arc<dyn Cluster>,
     queue: Mutex<Queue>,
@@ -36,8 +36,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub fn new(node: NodeId, launch: u64, epoch: Arc<AtomicU64>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
-        Arc::new(Link { node, launch, epoch, cluster, queue: Mutex::default(), failed: AtomicBool::new(false) })
+    pub fn new(node: NodeId, generation: Generation, epoch: Arc<AtomicU64>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
+        Arc::new(Link { node, generation, epoch, cluster, queue: Mutex::default(), failed: AtomicBool::new(false) })
     }
 
     pub fn send(self: &Arc<Self>, message: Message) {
@@ -60,7 +60,7 @@ impl Link {
     async fn drain(self: Arc<Self>) {
         while let Some(messages) = self.next_frame() {
             // Read after the messages were made, so it is at least the epoch of the state that they came from.
-            let frame = encode_frame(self.launch, self.epoch.load(SeqCst), &messages);
+            let frame = encode_frame(self.generation, self.epoch.load(SeqCst), &messages);
             if let Err(error) = self.cluster.call(self.node, Call::Frame, frame, TIMEOUT).await {
                 tracing::debug!(%error, node = %self.node, "a pipeline's frame was not delivered");
                 self.failed.store(true, Relaxed);

@@ -1,7 +1,7 @@
 //! What the peers of a pipeline send each other, and its encoding.
 //!
 //! A frame is: version (1) | launch (varint) | the sending peer's epoch (varint) | messages. Each message is
-//! a tag and varints.
+//! a tag and varints. Once the pipeline's shards have been split, the version is 2 and their count follows the epoch.
 
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
@@ -9,9 +9,12 @@ use keystead_stream::Timestamp;
 use keystead_stream::engine::varint::{put, put_bytes, put_signed, take, take_bytes, take_signed};
 
 const VERSION: u8 = 1;
+const SPLIT_VERSION: u8 = 2;
 const CHUNK: u8 = 1;
 const ACK: u8 = 2;
 const REPORT: u8 = 3;
+/// Its bits of older output follow the tag.
+const REPORT_WITH_OLDER: u8 = 4;
 
 /// Records of one channel. Without records it is a probe, which asks whether everything up to `after` has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +51,8 @@ pub(crate) struct Report {
     pub start: u64,
     /// Its input has ended, and all of its output has been delivered.
     pub done: bool,
+    /// A bit for each node whose output from before a split has not been delivered.
+    pub older: u64,
     /// By node.
     pub nodes: Vec<Promise>,
 }
@@ -93,8 +98,13 @@ impl Message {
             Message::Ack(Ack { edge, sender, receiver, next, resend }) => {
                 head(ACK, &[*edge as u64, (*sender).into(), (*receiver).into(), *next, (*resend).into()]);
             }
-            Message::Report(Report { shard, term, start, done, nodes }) => {
-                head(REPORT, &[(*shard).into(), *term, *start, (*done).into(), nodes.len() as u64]);
+            Message::Report(Report { shard, term, start, done, older, nodes }) => {
+                let numbers = [*older, (*shard).into(), *term, *start, (*done).into(), nodes.len() as u64];
+                if *older == 0 {
+                    head(REPORT, &numbers[1..])
+                } else {
+                    head(REPORT_WITH_OLDER, &numbers)
+                }
                 let times = nodes.iter().flat_map(|node| [node.watermark, node.least_active, node.greatest]);
                 times.for_each(|time| put_signed(out, time.0));
             }
@@ -120,39 +130,51 @@ impl Message {
                 next: take(rest)?,
                 resend: take(rest)? == 1,
             }),
-            REPORT => {
+            tag @ (REPORT | REPORT_WITH_OLDER) => {
+                let older = if tag == REPORT { 0 } else { take(rest)? };
                 let (shard, term, start, done) = (small(rest)?, take(rest)?, take(rest)?, take(rest)? == 1);
                 let count = small(rest)?;
                 let mut time = || take_signed(rest).map(Timestamp);
                 let promise = |_| Some(Promise { watermark: time()?, least_active: time()?, greatest: time()? });
                 let nodes = (0..count).map(promise).collect::<Option<_>>()?;
-                Message::Report(Report { shard, term, start, done, nodes })
+                Message::Report(Report { shard, term, start, done, older, nodes })
             }
             _ => return None,
         })
     }
 }
 
-pub(super) fn encode_frame(launch: u64, epoch: u64, messages: &[Message]) -> Bytes {
-    let mut out = Vec::with_capacity(16 + messages.iter().map(Message::size).sum::<usize>());
-    out.push(VERSION);
-    put(&mut out, launch);
-    put(&mut out, epoch);
+/// What a frame's messages belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Generation {
+    pub launch: u64,
+    /// The count of its shards, if they have been split.
+    pub shards: Option<u32>,
+}
+
+pub(super) fn encode_frame(Generation { launch, shards }: Generation, epoch: u64, messages: &[Message]) -> Bytes {
+    let mut out = Vec::with_capacity(24 + messages.iter().map(Message::size).sum::<usize>());
+    out.push(if shards.is_some() { SPLIT_VERSION } else { VERSION });
+    [launch, epoch].into_iter().chain(shards.map(u64::from)).for_each(|number| put(&mut out, number));
     messages.iter().for_each(|message| message.encode(&mut out));
     out.into()
 }
 
-/// The launch that a frame belongs to, its epoch and its messages. Records are not copied.
-pub(crate) fn decode_frame(frame: &Bytes) -> Result<(u64, u64, Vec<Message>)> {
+/// A frame's generation, epoch and messages. Records are not copied.
+pub(crate) fn decode_frame(frame: &Bytes) -> Result<(Generation, u64, Vec<Message>)> {
     let decode = || {
-        let mut rest = frame.strip_prefix(&[VERSION])?;
-        let launch = take(&mut rest)?;
-        let epoch = take(&mut rest)?;
+        let (version, mut rest) = frame.split_first()?;
+        let (launch, epoch) = (take(&mut rest)?, take(&mut rest)?);
+        let shards = match *version {
+            VERSION => None,
+            SPLIT_VERSION => Some(take(&mut rest)?.try_into().ok()?),
+            _ => return None,
+        };
         let mut messages = Vec::new();
         while !rest.is_empty() {
             messages.push(Message::decode(frame, &mut rest)?);
         }
-        Some((launch, epoch, messages))
+        Some((Generation { launch, shards }, epoch, messages))
     };
     decode().ok_or_else(|| Error::new(Code::ProtocolMismatch, "a pipeline's frame cannot be decoded"))
 }

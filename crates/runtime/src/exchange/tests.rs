@@ -1,6 +1,6 @@
 //! The channel protocol under loss, duplication and restarts; promises; the frame format.
 
-use super::message::{Promise, Report, encode_frame};
+use super::message::{Generation, Promise, Report, encode_frame};
 use super::promises::Promises;
 use super::*;
 use bytes::Bytes;
@@ -99,7 +99,7 @@ fn a_stage_gets_the_least_promise_and_an_idle_split_follows_the_active_ones() {
         let watermark = Timestamp(time);
         let promise =
             Promise { watermark, least_active: if is_idle { Timestamp::MAX } else { watermark }, greatest: watermark };
-        promises.take(&Report { shard, term: 1, start: 1, done: false, nodes: vec![promise; 2] });
+        promises.take(&Report { shard, term: 1, start: 1, done: false, older: 0, nodes: vec![promise; 2] });
         promises.watermarks().into_iter().map(|watermark| watermark.0).collect::<Vec<_>>()
     };
     assert_eq!(report(0, 10, false), [i64::MIN; 2], "the other partition has promised nothing");
@@ -114,15 +114,25 @@ fn frames_have_golden_bytes_and_damage_is_refused() {
     let messages = vec![
         Message::Chunk(Chunk { edge: 1, sender: 2, receiver: 3, after: 4, end: 5, count: 6, records: "r".into() }),
         Message::Ack(Ack { edge: 1, sender: 2, receiver: 3, next: 300, resend: true }),
-        Message::Report(Report { shard: 1, term: 2, start: 3, done: true, nodes: vec![promise] }),
+        Message::Report(Report { shard: 1, term: 2, start: 3, done: true, older: 0, nodes: vec![promise] }),
     ];
-    let frame = encode_frame(9, 0, &messages);
+    let generation = Generation { launch: 9, shards: None };
+    let frame = encode_frame(generation, 0, &messages);
     let golden =
         b"\x01\x09\0\x01\x01\x02\x03\x04\x05\x06\x01r\x02\x01\x02\x03\xac\x02\x01\x03\x01\x02\x03\x01\x01\x02\x01\x04";
     assert_eq!(&frame[..], golden);
-    assert_eq!(decode_frame(&frame), Ok((9, 0, messages)));
-    assert_eq!(&encode_frame(9, 7, &[])[..], b"\x01\x09\x07");
+    assert_eq!(decode_frame(&frame), Ok((generation, 0, messages)));
+    assert_eq!(&encode_frame(generation, 7, &[])[..], b"\x01\x09\x07");
     for length in (0..frame.len()).filter(|length| ![3, 12, 19].contains(length)) {
         assert!(decode_frame(&frame.slice(..length)).is_err(), "cut at {length}");
     }
+}
+
+#[test]
+fn a_frame_after_a_split_has_golden_bytes() {
+    let generation = Generation { launch: 9, shards: Some(24) };
+    let messages = vec![Message::Report(Report { shard: 1, term: 2, start: 3, done: false, older: 5, nodes: vec![] })];
+    let frame = encode_frame(generation, 7, &messages);
+    assert_eq!(&frame[..], b"\x02\x09\x07\x18\x04\x05\x01\x02\x03\0\0");
+    assert_eq!(decode_frame(&frame), Ok((generation, 7, messages)));
 }

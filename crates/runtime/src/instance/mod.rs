@@ -5,6 +5,7 @@
 
 mod attempt;
 mod follow;
+mod older;
 mod oversized;
 mod publish;
 mod push;
@@ -23,6 +24,7 @@ use super::runtime::Env;
 use super::savepoint::Gate;
 use super::stored::ProgressRow;
 use crate::shard::ShardPort;
+use crate::split::{self, SplitRow};
 use futures::future::{BoxFuture, try_join_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
@@ -78,6 +80,9 @@ impl From<Error> for Stop {
 /// Runs a pipeline in a shard until the run ends.
 pub(super) async fn run(pipeline: Arc<Launched>, shard: u32, port: ShardPort) {
     let _only_instance = pipeline.env.exclusive((pipeline.layout.launch, shard, None)).await;
+    if split::check_fit(&port.rows, &pipeline.layout).is_err() {
+        return refuse_other_shards(&pipeline, &port).await;
+    }
     let gate = match pipeline.env.gates.get(&pipeline.layout, shard, &port) {
         Ok(gate) => gate,
         Err(error) => return pipeline.hub.conclude(Conclusion::Failed(error)),
@@ -114,6 +119,18 @@ pub(super) async fn run(pipeline: Arc<Launched>, shard: u32, port: ShardPort) {
     }
 }
 
+/// The rows are those of another count of shards. Unless the metadata or the leadership here is stale, some are lost.
+async fn refuse_other_shards(pipeline: &Launched, port: &ShardPort) {
+    let (cluster, name) = (&pipeline.env.cluster, &pipeline.layout.name);
+    while cluster.refresh().await.and(port.confirm().await).is_err() {
+        clock::sleep(RESTART_AFTER).await;
+    }
+    if cluster.view().extensions.pipelines.get(name).is_some_and(|each| each.revision == pipeline.revision) {
+        let error = Error::new(Code::CorruptRow, "a partition's rows do not fit the pipeline's shards");
+        pipeline.hub.conclude(Conclusion::Failed(error.remedy("restore the pipeline from a savepoint")));
+    }
+}
+
 impl Instance {
     /// Restores the stages, splits and sinks of this shard, and returns their tasks.
     async fn load(&self) -> Result<Vec<BoxFuture<'_, Result<(), Stop>>>, Stop> {
@@ -124,8 +141,12 @@ impl Instance {
         if let Some(restore) = &self.pipeline.restore {
             restore::load(self, restore).await?;
         }
-        let stepper = stepper::Stepper::load(self).await?;
+        let split = SplitRow::load(&self.endpoint.port.rows, self.layout())?;
+        let stepper = stepper::Stepper::load(self, &split).await?;
         let mut tasks: Vec<BoxFuture<'_, _>> = vec![Box::pin(stepper.work())];
+        if older::announce(self, &split) {
+            tasks.push(Box::pin(older::watch(self, split)));
+        }
         if self.layout().follows_maps() {
             tasks.push(Box::pin(self.watch_journals()));
         }
@@ -183,7 +204,7 @@ impl Instance {
             port.fixed_slot = replicated.map(|map| slot_in(&map, &[]).0);
         }
         let origin = format!("{}/{:016x}/{sender}", layout.graph.nodes[node].uid, layout.launch);
-        Ok(Output::new(ports, layout.shards, self.endpoint.shard, origin))
+        Ok(Output::among(ports, layout.numbers.clone(), self.endpoint.shard, origin))
     }
 
     async fn commit(&self, commit: Commit) -> Result<()> {

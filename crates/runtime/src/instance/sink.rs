@@ -75,7 +75,7 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
     }
 }
 
-/// Waits until the output has lingered long enough, is large, or is the last.
+/// Waits until the output has lingered long enough, is large, is the last, or is awaited.
 async fn wait_for_batch(instance: &Instance, node: usize) {
     let (layout, endpoint) = (instance.layout(), &instance.endpoint);
     let linger = if let Role::Sink { linger_ms } = layout.graph.nodes[node].role { linger_ms } else { 0 };
@@ -89,7 +89,8 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
             continue;
         }
         let has_ended = |stage: &usize| endpoint.sender(*stage, endpoint.shard, |out| out.watermark == Timestamp::MAX);
-        if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) || instance.gate.is_held() {
+        let is_awaited = instance.gate.is_held() || endpoint.has_older_output();
+        if bytes >= instance.window() as u64 / 2 || senders.iter().all(has_ended) || is_awaited {
             return;
         }
         let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(linger.min(u32::MAX.into())));

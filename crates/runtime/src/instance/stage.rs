@@ -153,7 +153,7 @@ impl RunningStage {
         let timer = self.stage.next_timer(TimeDomain::Event);
         let is_inherited = |chunk: &Received| chunk.sender == self.layout.inherited_sender(chunk.edge);
         settled.watermark = match &self.reader {
-            Some(reader) => (!reader.is_scanning()).then_some(self.floor),
+            Some(reader) => (!reader.is_scanning() && reader.backlog.is_none()).then_some(self.floor),
             None if timer == Some(Timestamp::MIN) || self.input.front().is_some_and(is_inherited) => None,
             None => Some(self.stage.watermark().min(timer.map_or(Timestamp::MAX, Timestamp::previous))),
         };

@@ -8,6 +8,7 @@ use crate::errors::cut;
 use crate::exchange::{Chunk, Inbox, Message, Outgoing, Received};
 use crate::host::ShardHost;
 use crate::pool::Heartbeat;
+use crate::split::SplitRow;
 use crate::stored::OutboxRow;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Result;
@@ -29,6 +30,9 @@ const COMMIT_BYTES: usize = 1 << 20;
 const CACHE_BYTES: usize = 512 << 20;
 /// The wall clock is read again after this time, since it may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
+
+/// How often a new part looks whether its parent's older output has been delivered.
+const AWAIT_PARENT: Duration = Duration::from_millis(20);
 
 /// When a stage runs.
 struct Schedule {
@@ -81,12 +85,12 @@ impl Drop for Account {
 }
 
 impl<'a> Stepper<'a> {
-    pub async fn load(instance: &'a Instance) -> Result<Self, Stop> {
+    pub async fn load(instance: &'a Instance, split: &SplitRow) -> Result<Self, Stop> {
         let (endpoint, layout) = (&instance.endpoint, instance.layout());
         let host = ShardHost::new(endpoint.port.rows.clone(), instance.pipeline.env.cluster.maps());
         let mut stages = Vec::new();
         for node in 0..layout.graph.nodes.len() {
-            stages.extend(load_stage(instance, node, &host).await?);
+            stages.extend(load_stage(instance, node, &host, split).await?);
         }
         let now = Instant::now();
         let schedules = stages.iter().map(|_| Schedule::new(Some(now))).collect();
@@ -117,6 +121,7 @@ impl<'a> Stepper<'a> {
                 _ if !ready.is_empty() => Some(if is_urgent { now } else { self.next_step }),
                 // The pipeline finishes only when its outboxes are empty.
                 Some(_) if self.stages.iter().any(|stage| stage.progress.ended) => Some(self.next_step),
+                Some(_) if self.instance.endpoint.has_older_output() => Some(self.next_step),
                 trims => trims.as_ref().map(|(_, since)| *since + TRIM_AFTER),
             };
             let has_promises = !promises.is_empty();
@@ -148,6 +153,9 @@ impl<'a> Stepper<'a> {
         if let Some(retry_at) = schedule.retry_at.filter(|retry_at| *retry_at > now) {
             return Need::Wait(retry_at - now);
         }
+        if self.instance.pipeline.hub.awaits_parent(self.instance.endpoint.shard, stage.node) {
+            return Need::Wait(AWAIT_PARENT);
+        }
         let (has_input, is_full, usage) = {
             let shared = self.instance.endpoint.shared();
             let inbox = shared.inboxes.get(&stage.node);
@@ -169,7 +177,9 @@ impl<'a> Stepper<'a> {
             let admits = stage.reader.as_ref().map_or(stage.layout.admits_events(stage.node), MapReader::is_scanning);
             let is_exhausted = !is_due && self.account.memory.is_exhausted() && admits;
             let is_held = stage.is_source() && self.instance.gate.is_held();
-            let is_blocked = is_exhausted || is_held || usage >= 1.0 || self.sink_is_full(stage.node);
+            // Its receivers may be parts that wait for it to get through its forwarded input.
+            let is_window_full = usage >= 1.0 && !self.instance.endpoint.is_unbounded(stage.node);
+            let is_blocked = is_exhausted || is_held || is_window_full || self.sink_is_full(stage.node);
             // A push is answered only after its commit, so its client would wait out every interval.
             let is_urgent = is_full || stage.is_behind || stage.is_push() || stage.layout.is_eager();
             let waiting = is_exhausted.then(|| "waiting: the peer's memory limit is reached".to_owned());
@@ -356,7 +366,12 @@ impl<'a> Stepper<'a> {
 }
 
 /// Restores a node's stage in this shard, if it has one, and registers its channels.
-async fn load_stage(instance: &Instance, node: usize, host: &ShardHost) -> Result<Option<RunningStage>, Stop> {
+async fn load_stage(
+    instance: &Instance,
+    node: usize,
+    host: &ShardHost,
+    split: &SplitRow,
+) -> Result<Option<RunningStage>, Stop> {
     let (endpoint, layout) = (&instance.endpoint, instance.pipeline.layout.clone());
     let Some(&sender) = layout.senders(node, endpoint.shard).first() else { return Ok(None) };
     let map = instance.map_of(node)?;
@@ -379,7 +394,8 @@ async fn load_stage(instance: &Instance, node: usize, host: &ShardHost) -> Resul
         (0..).zip(marks).for_each(|(sender, next)| inbox.commit(edge, sender, *next));
     }
     let mut outgoing = Outgoing::new(instance.window());
-    for OutboxRow { end, floor, chunks } in OutboxRow::load(&host.rows, layout.outbox(node), 0, usize::MAX)? {
+    for row in OutboxRow::load(&host.rows, layout.outbox(node), 0, usize::MAX)? {
+        let OutboxRow { end, floor, chunks } = split.reroute(&layout, node, row)?;
         // The hub sends the chunks when the instance connects.
         outgoing.push(end, floor, chunks, Instant::now(), &mut Vec::new());
     }

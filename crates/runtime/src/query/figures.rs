@@ -1,7 +1,7 @@
 //! The figures of `pipeline show`: each leader reports its shard, and the peer that was asked adds them up.
 
 use super::{Answer, Leader, Request};
-use crate::layout::Layout;
+use crate::layout::slots_of;
 use crate::metrics::BACKLOG_GAUGE;
 use crate::runtime::Runtime;
 use crate::stored::ProgressRow;
@@ -94,15 +94,15 @@ impl Figures {
 
 impl Runtime {
     pub(crate) async fn report(&self, row: &PipelineRow, info: PipelineInfo) -> PipelineReport {
-        let layout = Layout::new(row, &self.env.cluster.view());
-        let requests = (0..self.env.cluster.view().shards(row)).map(|shard| (shard, Request::Figures)).collect();
+        let (shards, answers) = self.ask_all(row, Request::Figures, Instant::now() + TIMEOUT).await;
         let (mut totals, mut missing_partitions) = (vec![Figures::default(); row.graph.nodes.len()], Vec::new());
-        for (shard, answer) in (0..).zip(self.ask(row, requests, Instant::now() + TIMEOUT).await) {
+        for (shard, answer) in (0..).zip(answers) {
             match answer {
                 Ok(Answer::Figures(nodes)) => totals.iter_mut().zip(nodes).for_each(|(total, one)| total.add(one)),
-                _ => missing_partitions.push(self.env.cluster.partition_of(layout.slots(shard)).0),
+                _ => missing_partitions.push(self.env.cluster.partition_of(slots_of(&shards, shard)).0),
             }
         }
+        missing_partitions.sort_unstable();
         missing_partitions.dedup();
         let now_ms = self.env.clock.unix_ms();
         let stages = totals.into_iter().zip(&row.graph.nodes).map(|(total, node)| total.into_report(node, now_ms));

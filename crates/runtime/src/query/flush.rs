@@ -16,7 +16,7 @@ use keystead_meta::MetaView;
 use keystead_meta::pipelines::{PipelineRow, PipelineState};
 use keystead_partition::journal::{self};
 use keystead_stream::Timestamp;
-use keystead_stream::engine::Role;
+use keystead_stream::engine::{Role, Shards};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -144,7 +144,9 @@ impl Runtime {
 
     /// Returns the lowest and highest output watermark of the node's shards.
     async fn drain_node(&self, row: &PipelineRow, node: usize, goal: Goal) -> Result<(Timestamp, Timestamp)> {
-        let mut open: Vec<(u32, Goal)> = (0..self.env.cluster.view().shards(row)).map(|at| (at, goal)).collect();
+        let all = |shards: &Shards| Vec::from_iter((0..shards.count()).map(|at| (at, goal)));
+        let mut shards = self.shards_of(row);
+        let mut open = all(&shards);
         let (mut least, mut most, mut progressed) = (Timestamp::MAX, Timestamp::MIN, Instant::now());
         while !open.is_empty() {
             self.check_running(row)?;
@@ -155,13 +157,18 @@ impl Runtime {
             }
             let requests = open.iter().map(|(at, goal)| (*at, Request::Drain { node, goal: *goal })).collect();
             let mut left = Vec::new();
-            for (asked, answer) in open.iter().zip(self.ask(row, requests, Instant::now() + ASK_FOR).await) {
+            for (asked, answer) in open.iter().zip(self.ask(row, &shards, requests, Instant::now() + ASK_FOR).await) {
                 match answer {
                     Ok(Answer::Drained(watermark)) => (least, most) = (least.min(watermark), most.max(watermark)),
                     Ok(Answer::Draining(goal)) => left.push((asked.0, goal)),
                     Err(error) if error.code.retry() != Retry::Never => left.push(*asked),
                     other => return Err(other.err().unwrap_or_else(unexpected)),
                 }
+            }
+            // Positions in a journal mean nothing after a split.
+            if !left.is_empty() && self.shards_of(row) != shards {
+                shards = self.shards_of(row);
+                (left, least, most) = (all(&shards), Timestamp::MAX, Timestamp::MIN);
             }
             if std::mem::replace(&mut open, left) != open {
                 progressed = Instant::now();

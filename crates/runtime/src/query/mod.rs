@@ -7,6 +7,7 @@ mod figures;
 mod flush;
 mod push;
 mod savepoint;
+mod split;
 mod state;
 mod subscription;
 
@@ -15,19 +16,20 @@ pub(super) use savepoint::Probe;
 use super::cluster::Call;
 use super::control::no_such_pipeline;
 use super::exchange::Endpoint;
-use super::layout::Layout;
+use super::layout::{Layout, slots_of};
 use super::runtime::Runtime;
 use super::savepoint::{Order, Saving};
 use super::service::Push;
 use crate::shard::ShardPort;
+use crate::split::{check_fit, splitting};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
-use keystead_base::types::{NodeId, PartitionId};
+use keystead_base::types::NodeId;
 use keystead_meta::pipelines::PipelineRow;
-use keystead_meta::ring::slot_range;
+use keystead_stream::engine::Shards;
 use keystead_wire::report::Output;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -77,6 +79,7 @@ enum Request {
         node: usize,
         goal: flush::Goal,
     },
+    Split,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -92,6 +95,9 @@ enum Answer {
         outputs: Vec<Output>,
         next: u64,
         has_more: bool,
+        /// The read began before the end of the output from before a split.
+        #[serde(default)]
+        has_older: bool,
     },
     Acknowledged,
     Probed(savepoint::Probed),
@@ -99,12 +105,16 @@ enum Answer {
     Draining(flush::Goal),
     /// With the node's output watermark.
     Drained(keystead_stream::Timestamp),
+    Split(split::SplitState),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Query {
     name: String,
     launch: u64,
+    /// The count of shards that the requests are meant for. Version 0.1.1 knows only one.
+    #[serde(default)]
+    shards: Option<u32>,
     timeout_ms: u64,
     requests: Vec<(u32, Request)>,
 }
@@ -119,16 +129,52 @@ struct Leader<'a> {
 }
 
 impl Runtime {
-    /// Asks one shard.
-    async fn ask_one(&self, row: &PipelineRow, shard: u32, request: Request, until: Instant) -> Result<Answer> {
-        self.ask(row, vec![(shard, request)], until).await.pop().unwrap_or_else(|| Err(unexpected()))
+    /// A launch's shards now, which may be more than when its row was read.
+    pub(crate) fn shards_of(&self, row: &PipelineRow) -> Shards {
+        let view = self.env.cluster.view();
+        let present = view.extensions.pipelines.get(&row.name).map(|each| &each.row);
+        view.shard_numbers(present.filter(|present| present.launch == row.launch).unwrap_or(row))
     }
 
-    /// Asks shards at least once, and again until the deadline. The answers are in the order of the requests.
-    async fn ask(&self, row: &PipelineRow, requests: Vec<(u32, Request)>, until: Instant) -> Vec<Result<Answer>> {
+    /// Asks the shard that has a slot. Returns the answer and the shard's last slot.
+    async fn ask_at(&self, row: &PipelineRow, slot: u16, request: Request, until: Instant) -> Result<(Answer, u16)> {
+        let (shards, mut answers) =
+            self.ask_across_splits(row, &|shards| vec![(shards.of_slot(slot), request.clone())], until).await;
+        Ok((answers.pop().unwrap_or_else(|| Err(unexpected()))?, slots_of(&shards, shards.of_slot(slot)).last.0))
+    }
+
+    /// Asks every shard. The answers are by shard.
+    async fn ask_all(&self, row: &PipelineRow, request: Request, until: Instant) -> (Shards, Vec<Result<Answer>>) {
+        let all = |shards: &Shards| (0..shards.count()).map(|shard| (shard, request.clone())).collect();
+        self.ask_across_splits(row, &all, until).await
+    }
+
+    /// As [`Runtime::ask`], and again with new requests if the shards split meanwhile.
+    async fn ask_across_splits(
+        &self,
+        row: &PipelineRow,
+        requests: &(dyn Fn(&Shards) -> Vec<(u32, Request)> + Sync),
+        until: Instant,
+    ) -> (Shards, Vec<Result<Answer>>) {
+        loop {
+            let shards = self.shards_of(row);
+            let answers = self.ask(row, &shards, requests(&shards), until).await;
+            if !answers.iter().any(is_retried) || self.shards_of(row) == shards {
+                return (shards, answers);
+            }
+        }
+    }
+
+    /// Asks shards at least once, and again until the deadline or a split. The answers are in the requests' order.
+    async fn ask(
+        &self,
+        row: &PipelineRow,
+        shards: &Shards,
+        requests: Vec<(u32, Request)>,
+        until: Instant,
+    ) -> Vec<Result<Answer>> {
         let cluster = &self.env.cluster;
-        let count = cluster.view().shards(row);
-        let host = |at: usize| cluster.partition_of(slot_range(PartitionId(requests[at].0), count).into());
+        let host = |at: usize| cluster.partition_of(slots_of(shards, requests[at].0));
         let no_leader = |at| Error::new(Code::NoLeader, "no leader is known").at(format!("partition {}", host(at)));
         let mut answers: Vec<_> = (0..requests.len()).map(|at| Err(no_leader(at))).collect();
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
@@ -141,7 +187,16 @@ impl Runtime {
             let calls = by_peer.iter().map(|(node, asked)| {
                 let requests = asked.iter().map(|at| requests[*at].clone()).collect();
                 let timeout_ms = timeout.as_millis() as u64;
-                self.call(*node, Query { name: row.name.clone(), launch: row.launch, timeout_ms, requests })
+                self.call(
+                    *node,
+                    Query {
+                        name: row.name.clone(),
+                        launch: row.launch,
+                        shards: Some(shards.count()),
+                        timeout_ms,
+                        requests,
+                    },
+                )
             });
             for (asked, replies) in by_peer.values().zip(join_all(calls).await) {
                 let mut replies = replies.map(Vec::into_iter);
@@ -155,7 +210,7 @@ impl Runtime {
                 }
             }
             let pause = backoff.next_delay();
-            if !answers.iter().any(is_retried) || Instant::now() + pause >= until {
+            if !answers.iter().any(is_retried) || Instant::now() + pause >= until || self.shards_of(row) != *shards {
                 return answers;
             }
             clock::sleep(pause).await;
@@ -193,10 +248,13 @@ impl Runtime {
                 .filter(|row| row.launch == query.launch)?;
             Some((row.clone(), Layout::new(row, &view)))
         };
-        if find().is_none() {
+        if find().is_none_or(|(_, layout)| Some(layout.shards) < query.shards) {
             cluster.refresh().await?;
         }
         let (row, layout) = find().ok_or_else(|| no_such_pipeline(&query.name))?;
+        if query.shards.is_some_and(|shards| shards != layout.shards) {
+            return Err(splitting());
+        }
         let (row, layout, budget) = (&row, &layout, &AtomicUsize::new(PAGE_BYTES));
         let answers = query.requests.into_iter().map(|(shard, request)| async move {
             let at = || format!("partition {}", cluster.partition_of(layout.slots(shard)));
@@ -222,12 +280,16 @@ impl Runtime {
 impl Leader<'_> {
     /// The pipeline's instance in this shard, while it runs.
     fn endpoint(&self) -> Option<Arc<Endpoint>> {
-        self.runtime.launched(self.layout.launch)?.ok()?.hub.endpoint(self.shard)
+        let launched = self.runtime.launched(self.layout.launch)?.ok()?;
+        launched.hub.endpoint(self.shard).filter(|_| launched.layout.shards == self.layout.shards)
     }
 
     async fn answer(&self, request: Request, budget: &AtomicUsize) -> Result<Answer> {
         let nodes = self.layout.graph.nodes.len();
+        let fits = || check_fit(&self.port.rows, self.layout).is_ok();
         match request {
+            Request::Split => self.split_state(),
+            _ if self.row.splitting_to.is_some() || !fits() => Err(splitting()),
             Request::Figures => self.figures().await,
             Request::Probe(probe) => self.probe(probe).await,
             _ if !self.is_restored()? => Err(Error::new(Code::Overloaded, "the pipeline is loading its savepoint")

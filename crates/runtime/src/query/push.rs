@@ -35,8 +35,10 @@ impl Runtime {
             let what = format!("a push holds at most {MAX_PUSH_EVENTS} events and {MAX_PUSH_BYTES} bytes");
             return Err(Error::new(Code::TooLarge, what).remedy("push fewer or smaller events at a time"));
         }
-        let shard = Layout::new(row, &self.env.cluster.view()).host(node, 0);
-        match self.ask_one(row, shard, Request::Push { node, push }, until).await? {
+        let layout = Layout::new(row, &self.env.cluster.view());
+        // The host keeps its first slot in a split.
+        match self.ask_at(row, layout.slots(layout.host(node, 0)).first.0, Request::Push { node, push }, until).await?.0
+        {
             Answer::Pushed(next) => Ok(next),
             _ => Err(unexpected()),
         }

@@ -8,7 +8,7 @@ use keystead_base::clock::Instant;
 use keystead_base::error::Result;
 use keystead_meta::pipelines::PipelineRow;
 use keystead_stream::Timestamp;
-use keystead_stream::engine::Role;
+use keystead_stream::engine::{Role, Shards};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,17 +40,21 @@ pub(crate) struct Probed {
 impl Runtime {
     /// By shard.
     pub(crate) async fn probe(&self, row: &PipelineRow, probe: Probe, time: Duration) -> Result<Vec<Probed>> {
-        let requests = (0..self.env.cluster.view().shards(row)).map(|at| (at, Request::Probe(probe))).collect();
-        let answers = self.ask(row, requests, Instant::now() + time).await.into_iter();
+        let answers = self.ask_all(row, Request::Probe(probe), Instant::now() + time).await.1.into_iter();
         answers
             .map(|answer| if let Answer::Probed(probed) = answer? { Ok(probed) } else { Err(unexpected()) })
             .collect()
     }
 
-    pub(crate) async fn order_parts(&self, row: &PipelineRow, orders: Vec<(u32, Order)>) -> Vec<Result<Saving>> {
+    pub(crate) async fn order_parts(
+        &self,
+        row: &PipelineRow,
+        shards: &Shards,
+        orders: Vec<(u32, Order)>,
+    ) -> Vec<Result<Saving>> {
         let time = if orders.iter().all(|(_, order)| order.is_withdrawn) { Duration::ZERO } else { ORDER_TIMEOUT };
         let requests = orders.into_iter().map(|(at, order)| (at, Request::Save(order))).collect();
-        let answers = self.ask(row, requests, Instant::now() + time).await.into_iter();
+        let answers = self.ask(row, shards, requests, Instant::now() + time).await.into_iter();
         answers
             .map(|answer| if let Answer::Saving(saving) = answer? { Ok(saving) } else { Err(unexpected()) })
             .collect()

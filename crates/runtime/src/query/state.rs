@@ -4,15 +4,14 @@
 use super::{Answer, Leader, Request, not_found, unexpected};
 use crate::errors::coded;
 use crate::host::ShardHost;
-use crate::layout::Layout;
+use crate::layout::{Layout, slots_of};
 use crate::runtime::Runtime;
 use crate::service::StateKey;
 use bytes::Bytes;
 use keystead_base::clock::{Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::Slot;
+use keystead_base::types::SLOTS;
 use keystead_meta::pipelines::PipelineRow;
-use keystead_meta::ring::partition_of;
 use keystead_stream::engine::rows::{self, Table};
 use keystead_stream::engine::{Code as NodeCode, Host, JsonKeys, Scope, StateView, contain};
 use keystead_stream::{KeyFormat, Timestamp};
@@ -55,13 +54,12 @@ impl Runtime {
             (StateKey::Text(text), Some(keys)) => keys.to_stored(&text).map(Bytes::from),
         };
         let key = key.map_err(|error| coded(&error).remedy("correct the key"))?;
-        let shard = partition_of(Slot(Scope::of(&key).slot), self.env.cluster.view().shards(row)).0;
-        let answer = self.ask_one(row, shard, Request::Get { id: state.id, key }, until).await?;
+        let (answer, _) = self.ask_at(row, Scope::of(&key).slot, Request::Get { id: state.id, key }, until).await?;
         let Answer::Rows { keys, .. } = answer else { return Err(unexpected()) };
         Ok(StatePage::new(state.format, state.entries(keys)?, None))
     }
 
-    /// The cursor is the shard (4, big-endian) and the row key at which the scan continues in it.
+    /// The cursor is a shard (4, big-endian) and the row key at which the scan continues. That key's slot decides.
     pub(crate) async fn scan(
         &self,
         row: &PipelineRow,
@@ -70,25 +68,30 @@ impl Runtime {
         limit: usize,
         until: Instant,
     ) -> Result<StatePage> {
-        let (state, shards) = (self.queried(row, state)?, self.env.cluster.view().shards(row));
+        let (state, shards) = (self.queried(row, state)?, self.shards_of(row));
         let cursor = cursor.unwrap_or(Bytes::from_static(&[0; 4]));
-        let first = cursor.first_chunk().map(|shard| u32::from_be_bytes(*shard)).filter(|first| *first < shards);
+        let first =
+            cursor.first_chunk().map(|shard| u32::from_be_bytes(*shard)).filter(|first| *first < shards.count());
         let invalid =
             || Error::new(Code::InvalidToken, "the cursor is not one of this scan").remedy("start without one");
-        let (mut shard, mut from) = (first.ok_or_else(invalid)?, cursor.slice(4..));
+        let slot_of = |row: &[u8]| row.first_chunk().map(|slot| u16::from_be_bytes(*slot));
+        let (slots, mut from) = (slots_of(&shards, first.ok_or_else(invalid)?), cursor.slice(4..));
+        // In a cursor of version 0.1.1, the key may be empty or one of operator state.
+        let mut slot = slot_of(&from).map_or(slots.first.0, |slot| if slot < SLOTS { slot } else { slots.last.0 });
         let (limit, mut entries, mut bytes) = (limit.clamp(1, MAX_PAGE_KEYS), Vec::new(), 0);
         loop {
             let request = Request::Scan { id: state.id, from, limit: limit - entries.len() };
-            let Answer::Rows { keys, next } = self.ask_one(row, shard, request, until).await? else {
+            let (Answer::Rows { keys, next }, last) = self.ask_at(row, slot, request, until).await? else {
                 return Err(unexpected());
             };
             let found = state.entries(keys)?;
             bytes += found.iter().map(|entry| entry.key.len() + entry.value.len()).sum::<usize>();
             entries.extend(found);
-            (shard, from) = next.map_or((shard + 1, Bytes::new()), |next| (shard, next));
-            let is_page_full = entries.len() >= limit || bytes >= PAGE_BYTES || !from.is_empty();
-            if shard == shards || is_page_full || Instant::now() + super::ATTEMPT / 4 >= until {
-                let next = (shard < shards).then(|| [&shard.to_be_bytes()[..], &from].concat().into());
+            let next = next.and_then(|next| Some((slot_of(&next).filter(|slot| *slot < SLOTS)?, next)));
+            let is_page_full = entries.len() >= limit || bytes >= PAGE_BYTES || next.is_some();
+            (slot, from) = next.unwrap_or_else(|| (last + 1, Bytes::copy_from_slice(&(last + 1).to_be_bytes())));
+            if slot == SLOTS || is_page_full || Instant::now() + super::ATTEMPT / 4 >= until {
+                let next = (slot < SLOTS).then(|| [&shards.of_slot(slot).to_be_bytes()[..], &from].concat().into());
                 return Ok(StatePage::new(state.format, entries, next));
             }
         }
@@ -121,7 +124,7 @@ impl Runtime {
             _ => None,
         };
         Ok(Queried {
-            id: Layout::with_shards(row, 1).state(node, index),
+            id: Layout::of_ids(row).state(node, index),
             format,
             view: view.ok_or_else(unexpected)?,
             json_keys,

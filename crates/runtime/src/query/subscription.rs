@@ -1,12 +1,13 @@
 //! Reads and acknowledges the outputs of a subscription, which stay in each shard's outbox until then.
 //!
 //! A token is: version (1) | launch | node | per shard: 0 if it has not been read, else 1 + the position at which
-//! reading continues; all as varints.
+//! reading continues; all as varints. A token from before a split lacks the new parts.
 
 use super::{Answer, Leader, Request, find_node, unexpected};
 use crate::control::no_such_pipeline;
 use crate::errors::coded;
 use crate::runtime::Runtime;
+use crate::split::SplitRow;
 use crate::stored::{OutboxRow, ProgressRow};
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
@@ -14,8 +15,9 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_meta::pipelines::{PipelineRow, PipelineState};
 use keystead_partition::executor::Commit;
-use keystead_stream::engine::{Cursor, Role, varint};
+use keystead_stream::engine::{Cursor, Role, Shards, varint};
 use keystead_wire::report::{Output, OutputPage};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -45,10 +47,13 @@ impl Token {
     }
 
     /// Continues at the positions of an encoded token of the same subscription.
-    fn restore(&mut self, bytes: &[u8]) -> Option<()> {
+    fn restore(&mut self, bytes: &[u8], former_counts: &[u32]) -> Option<()> {
         let rest = &mut bytes.strip_prefix(&[VERSION])?;
         let is_own = (varint::take(rest)?, varint::take(rest)?) == (self.launch, self.node as u64);
-        for next in &mut self.next {
+        for (shard, next) in (0..).zip(&mut self.next) {
+            if rest.is_empty() && former_counts.contains(&shard) {
+                break;
+            }
             *next = varint::take(rest)?.checked_sub(1);
         }
         (is_own && rest.is_empty()).then_some(())
@@ -58,9 +63,9 @@ impl Token {
 impl Runtime {
     fn token(&self, row: &PipelineRow, sink: &str, bytes: Option<&[u8]>) -> Result<Token> {
         let node = find_node(row, sink, "subscription", |role| *role == Role::Subscription)?;
-        let mut token =
-            Token { launch: row.launch, node, next: vec![None; self.env.cluster.view().shards(row) as usize] };
-        if bytes.is_some_and(|bytes| token.restore(bytes).is_none()) {
+        let shards = self.shards_of(row);
+        let mut token = Token { launch: row.launch, node, next: vec![None; shards.count() as usize] };
+        if bytes.is_some_and(|bytes| token.restore(bytes, shards.former()).is_none()) {
             let what = format!("the token is not one of subscription {sink:?} in this launch of {:?}", row.name);
             return Err(Error::new(Code::InvalidToken, what).remedy("subscribe without a token"));
         }
@@ -97,18 +102,23 @@ impl Runtime {
 
     /// Asks every shard once, and says whether all have answered with all that they have.
     async fn read_once(&self, row: &PipelineRow, token: &mut Token, is_final: bool) -> Result<(Vec<Output>, bool)> {
-        let mut order: Vec<u32> = (0..token.next.len() as u32).collect();
+        let shards = self.shards_of(row);
+        token.next.resize(token.next.len().max(shards.count() as usize), None);
+        let mut order: Vec<u32> = (0..shards.count()).collect();
         // The first shards fill the page, so each must get its turn.
         order.rotate_left((self.env.random.next_u64() % token.next.len().max(1) as u64) as usize);
         let read = |at: &u32| (*at, Request::Read { node: token.node, from: token.next[*at as usize], is_final });
-        let answers = self.ask(row, order.iter().map(read).collect(), Instant::now()).await;
+        let answers = self.ask(row, &shards, order.iter().map(read).collect(), Instant::now()).await;
         let (mut page, mut bytes, mut is_complete) = (Vec::new(), 0, true);
+        let is_past =
+            |(_, answer): &(&u32, &Result<Answer>)| matches!(answer, Ok(Answer::Outputs { has_older: false, .. }));
+        let past = BTreeSet::from_iter(order.iter().zip(&answers).filter(is_past).map(|(shard, _)| *shard));
         for (shard, answer) in order.into_iter().zip(answers) {
-            if bytes >= PAGE_BYTES || super::is_retried(&answer) {
+            if bytes >= PAGE_BYTES || super::is_retried(&answer) || could_overtake(&shards, shard, &past) {
                 is_complete = false;
                 continue;
             }
-            let Answer::Outputs { outputs, next, has_more } = answer? else { return Err(unexpected()) };
+            let Answer::Outputs { outputs, next, has_more, .. } = answer? else { return Err(unexpected()) };
             bytes += outputs.iter().map(|output| OUTPUT_BYTES + output.json.len()).sum::<usize>();
             page.extend(outputs);
             token.next[shard as usize] = Some(next);
@@ -126,9 +136,16 @@ impl Runtime {
     ) -> Result<()> {
         let Token { node, next, .. } = self.token(row, sink, Some(token))?;
         let read = (0..).zip(next).filter_map(|(shard, next)| Some((shard, next.filter(|next| *next > 0)?)));
-        let requests = read.map(|(shard, next)| (shard, Request::Acknowledge { node, next })).collect();
-        self.ask(row, requests, until).await.into_iter().try_for_each(|answer| answer.map(drop))
+        let requests = Vec::from_iter(read.map(|(shard, next)| (shard, Request::Acknowledge { node, next })));
+        let (_, answers) = self.ask_across_splits(row, &|_| requests.clone(), until).await;
+        answers.into_iter().try_for_each(|answer| answer.map(drop))
     }
+}
+
+/// Whether a shard's ancestors may have unread outputs for its keys. `past` are the shards that have none.
+fn could_overtake(shards: &Shards, shard: u32, past: &BTreeSet<u32>) -> bool {
+    let mut ancestors = std::iter::successors(shards.parent(shard), |shard| shards.parent(*shard));
+    ancestors.any(|ancestor| !past.contains(&ancestor))
 }
 
 impl Leader<'_> {
@@ -146,6 +163,9 @@ impl Leader<'_> {
         let rows = &self.port.rows;
         let acknowledged = || ProgressRow::load(rows, self.layout.progress(node), self.shard).map(|row| row.position);
         let first = from.map_or_else(acknowledged, Ok)?;
+        let (graph, split) = (&self.layout.graph, SplitRow::load(rows, self.layout)?);
+        let first_end = OutboxRow::first_end(rows, self.layout.outbox(node), first);
+        let has_older = graph.inputs(node).any(|edge| split.has_older(graph.edges[edge].from, first_end));
         let (mut outputs, mut next, mut has_more) = (Vec::new(), first, false);
         'rows: while let Some(row) = OutboxRow::load(rows, self.layout.outbox(node), next, 1)?.pop() {
             for records in row.chunks.iter().map(|chunk| &chunk.records) {
@@ -174,7 +194,7 @@ impl Leader<'_> {
         if self.port.has_ended() {
             return Err(Error::new(Code::NoLeader, "the partition's leader has changed"));
         }
-        Ok(Answer::Outputs { outputs, next, has_more })
+        Ok(Answer::Outputs { outputs, next, has_more, has_older })
     }
 
     pub(super) async fn acknowledge(&self, node: usize, next: u64) -> Result<Answer> {
@@ -222,12 +242,15 @@ mod tests {
         assert_eq!(&token.encode()[..], b"\x01\xac\x02\x02\x00\x01\x80\x01");
         let restored = |launch, node, shards| {
             let mut empty = Token { launch, node, next: vec![None; shards] };
-            empty.restore(&token.encode()).map(|()| empty)
+            empty.restore(&token.encode(), &[]).map(|()| empty)
         };
         assert_eq!(
             [restored(301, 2, 3), restored(300, 1, 3), restored(300, 2, 2), restored(300, 2, 4)],
             [None, None, None, None]
         );
+        let mut after_split = Token { launch: 300, node: 2, next: vec![None; 6] };
+        assert_eq!(after_split.restore(&token.encode(), &[3]), Some(()));
+        assert_eq!(after_split.next, [&token.next[..], &[None; 3]].concat());
         assert_eq!(restored(300, 2, 3), Some(token));
     }
 }

@@ -120,6 +120,8 @@ impl Runtime {
             let state = next(present.row.state);
             match revision {
                 Some(revision) if revision != present.revision => Err(resumed()),
+                // The split's end would change the revision.
+                None if present.row.splitting_to.is_some() => Err(crate::split::splitting()),
                 None if state == Some(present.row.state) => Ok(Vec::new()),
                 _ => pipelines::replace(
                     present,
@@ -223,6 +225,8 @@ impl Runtime {
     pub(super) async fn save(&self, target: &Target<'_>, attempt: u64, progress: &Reporter) -> Result<Metadata> {
         let row = target.row;
         let probed = self.probe(row, Probe::default(), Duration::from_secs(10)).await?;
+        let shards = Some(self.shards_of(row)).filter(|shards| shards.count() as usize == probed.len());
+        let shards = shards.ok_or_else(crate::split::splitting)?;
         if !probed.iter().all(|partition| partition.is_restored) {
             let remedy = format!("`keystead pipeline show {}` says more", row.name);
             return Err(Error::new(Code::NotReady, "the pipeline has not loaded its savepoint yet").remedy(remedy));
@@ -230,10 +234,11 @@ impl Runtime {
         let epoch = 1 + probed.iter().map(|partition| partition.epoch).max().unwrap_or(0);
         let created_ms = self.env.clock.unix_ms();
         let order = |partition: usize, is_withdrawn| {
-            let base = target.base.filter(|(base, _)| base.parts.get(partition).is_some_and(Part::takes_delta));
+            let base =
+                target.base.filter(|(base, _)| base.parts.len() == probed.len() && base.parts[partition].takes_delta());
             let (directory, folder) = (target.directory.to_owned(), target.folder.to_owned());
             let base = base.map(|(base, _)| base.epoch);
-            (partition as u32, Order { epoch, attempt, directory, folder, base, is_withdrawn })
+            (shards.at_range(partition as u32), Order { epoch, attempt, directory, folder, base, is_withdrawn })
         };
         let mut parts: Vec<Option<Part>> = vec![None; probed.len()];
         loop {
@@ -243,7 +248,7 @@ impl Runtime {
                 break;
             }
             let mut failure = None;
-            let answers = self.order_parts(row, waiting.iter().map(|at| order(*at, false)).collect()).await;
+            let answers = self.order_parts(row, &shards, waiting.iter().map(|at| order(*at, false)).collect()).await;
             for (at, answer) in waiting.iter().zip(answers) {
                 match answer {
                     Ok(Saving::Busy) => {}
@@ -259,7 +264,7 @@ impl Runtime {
             }
             if let Some(error) = failure {
                 let unfinished = waiting.iter().filter(|at| parts[**at].is_none());
-                self.order_parts(row, unfinished.map(|at| order(*at, true)).collect()).await;
+                self.order_parts(row, &shards, unfinished.map(|at| order(*at, true)).collect()).await;
                 return Err(error);
             }
         }

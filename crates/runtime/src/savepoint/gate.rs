@@ -10,6 +10,7 @@ use crate::layout::Layout;
 use crate::lock;
 use crate::runtime::Env;
 use crate::shard::ShardPort;
+use crate::split::{check_fit, splitting};
 use crate::stored::CutRow;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, RwLockWriteGuard};
 
 /// A cut that no coordinator has asked about for this long is given up.
 const ABANDONED_AFTER: Duration = Duration::from_secs(15);
@@ -51,10 +52,12 @@ impl Gates {
         let mut gates = lock(&self.gates);
         let is_wanted = |gate: &&Arc<Gate>| {
             (gate.layout.id(0), gate.shard, gate.port.term, gate.port.run) == (layout.id(0), shard, port.term, port.run)
+                && gate.layout.shards == layout.shards
         };
         if let Some(gate) = gates.iter().find(is_wanted) {
             return Ok(gate.clone());
         }
+        check_fit(&port.rows, layout)?;
         let (cut, peer_epoch) = (CutRow::load(&port.rows, layout)?, self.epoch(layout));
         peer_epoch.fetch_max(cut.epoch, SeqCst);
         let state = Mutex::new(State { cut, ..State::default() });
@@ -105,6 +108,8 @@ struct State {
     changes: Option<Changes>,
     held_until: Option<Instant>,
     note: Option<String>,
+    /// Its shard is being split, or has been.
+    is_retired: bool,
 }
 
 pub(crate) struct Gate {
@@ -134,7 +139,9 @@ impl Gate {
         };
         {
             let state = &mut *lock(&self.state);
-            if state.cut.fence.is_some_and(|fence| revision <= fence) {
+            if state.is_retired {
+                return Err(splitting());
+            } else if state.cut.fence.is_some_and(|fence| revision <= fence) {
                 return Err(Error::new(Code::Overloaded, "the pipeline is being stopped with a savepoint")
                     .remedy("continue with the pipeline that is restored from it"));
             }
@@ -169,7 +176,7 @@ impl Gate {
         if lock(&self.state).cut.epoch >= self.epoch() {
             return Ok(());
         }
-        let _alone = self.order.write().await;
+        let _alone = self.alone().await?;
         let (before, epoch) = (lock(&self.state).cut, self.epoch());
         if before.epoch >= epoch {
             return Ok(());
@@ -199,7 +206,7 @@ impl Gate {
 
     /// Refuses the writers of this revision and earlier ones from now on, under every leader.
     pub async fn fence(&self, revision: u64) -> Result<()> {
-        let _alone = self.order.write().await;
+        let _alone = self.alone().await?;
         let cut = {
             let mut state = lock(&self.state);
             state.cut.fence = state.cut.fence.max(Some(revision));
@@ -217,12 +224,29 @@ impl Gate {
             return Ok(());
         }
         env.cluster.refresh().await?;
-        let _alone = self.order.write().await;
+        let _alone = self.alone().await?;
         self.port.commit(Commit::default()).await?;
         if env.cluster.view().extensions.pipelines.is_cancelled(self.layout.id(0)) {
             return Err(Error::new(Code::NotReady, "the pipeline has been cancelled"));
         }
         self.store(CutRow::load(&self.port.rows, &self.layout)?).await
+    }
+
+    /// Refuses everything from now on, and gives up its cuts.
+    pub async fn retire(&self) {
+        let _alone = self.order.write().await;
+        self.keep_captures(|_| false);
+        let mut state = lock(&self.state);
+        (state.is_retired, state.changes) = (true, None);
+    }
+
+    pub fn is_fenced(&self, revision: u64) -> bool {
+        lock(&self.state).cut.fence.is_some_and(|fence| revision <= fence)
+    }
+
+    async fn alone(&self) -> Result<RwLockWriteGuard<'_, ()>> {
+        let alone = self.order.write().await;
+        if lock(&self.state).is_retired { Err(splitting()) } else { Ok(alone) }
     }
 
     async fn store(&self, cut: CutRow) -> Result<()> {

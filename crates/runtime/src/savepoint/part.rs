@@ -4,6 +4,7 @@ use super::folder::{Folder, store_error};
 use super::gate::{Capture, Gate};
 use crate::lock;
 use crate::runtime::Env;
+use crate::split::SplitRow;
 use crate::stored::{self, OutboxRow, ProgressRow};
 use bytes::Bytes;
 use keystead_base::clock::{self, ThreadKind, run_on};
@@ -106,7 +107,8 @@ async fn upload(env: &Env, gate: Arc<Gate>, capture: Arc<Capture>, order: &Order
     let mut writer = PartWriter::new(order.attempt, gate.shard, is_delta, FILE_BYTES);
     writer.part.sizes.clone_from(&capture.sizes);
     let (changed, from) = (changed.map(Vec::into_iter), Bytes::new());
-    let mut scan = Scan { gate: gate.clone(), capture: capture.clone(), writer, changed, from };
+    let split = SplitRow::load(&gate.port.rows, &gate.layout)?;
+    let mut scan = Scan { gate: gate.clone(), capture: capture.clone(), split, writer, changed, from };
     while scan.from != END {
         let store = folder.store.clone();
         scan = run_on(&env.threads, ThreadKind::Bulk, move || scan.save_page(&store).map(|()| scan)).await??;
@@ -126,6 +128,7 @@ type Page = Vec<(Bytes, Option<Bytes>)>;
 struct Scan {
     gate: Arc<Gate>,
     capture: Arc<Capture>,
+    split: SplitRow,
     writer: PartWriter,
     /// For a delta: the keyed rows that are left to read.
     changed: Option<std::vec::IntoIter<RowKey>>,
@@ -218,7 +221,7 @@ impl Scan {
     fn add_own(&mut self, node: usize, id: u32, row: &[u8], value: &Bytes) -> Result<()> {
         let Some((scope, sub)) = rows::split(row) else { return Ok(()) };
         if id == self.gate.layout.outbox(node) {
-            for chunk in OutboxRow::read(row, value)?.chunks {
+            for chunk in self.split.reroute(&self.gate.layout, node, OutboxRow::read(row, value)?)?.chunks {
                 let channel =
                     Channel { edge: chunk.edge, sender: chunk.sender, receiver: chunk.receiver, end: chunk.end };
                 self.writer.records(!scope.key.is_empty(), channel, &chunk.records);

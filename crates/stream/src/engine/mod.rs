@@ -19,6 +19,7 @@ mod output;
 mod record;
 pub mod rows;
 pub mod savepoint;
+mod shards;
 mod stage;
 mod timers;
 pub mod varint;
@@ -43,6 +44,8 @@ pub use ordered::{OrderedScan, OrderedState};
 pub(crate) use output::partition_of;
 pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section, Seen, event_end, event_start};
 pub use record::{Cursor, Kind, Record, Scope};
+#[doc(hidden)]
+pub use shards::{Keyless, Shards};
 pub use stage::{Stage, StepIo};
 pub use timers::{TimeDomain, Timer};
 

@@ -4,6 +4,7 @@ use super::dead_letters::dead_letter;
 use super::graph::Routing;
 use super::metrics::Metrics;
 use super::record::{Cursor, Kind, Record, SLOTS, Scope};
+use super::shards::Shards;
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
 use bytes::Bytes;
@@ -75,10 +76,11 @@ struct Buffer {
 pub struct Output {
     ports: Vec<Port>,
     partitions: u32,
+    shards: Shards,
     own: u32,
     /// Names the sender in the keys of dead letters.
     origin: String,
-    /// By port, then by receiver; empty until a port is used.
+    /// By port, then by receiver or, on a keyed edge, by its range of slots; empty until a port is used.
     buffers: Vec<Vec<Buffer>>,
     /// By port: the mean size of a buffer when the output was last taken. New buffers start that large.
     usual_bytes: Vec<usize>,
@@ -103,11 +105,18 @@ pub struct Output {
 impl Output {
     /// An empty output of a node in partition `own`. `origin` is unique to the sender within the grid.
     pub fn new(ports: Vec<Port>, partitions: u32, own: u32, origin: String) -> Self {
+        Output::among(ports, Shards::new(&[], partitions), own, origin)
+    }
+
+    /// As [`Output::new`], for shards that may have been split.
+    #[doc(hidden)]
+    pub fn among(ports: Vec<Port>, shards: Shards, own: u32, origin: String) -> Self {
         Output {
             buffers: ports.iter().map(|_| Vec::new()).collect(),
             usual_bytes: vec![0; ports.len()],
             ports,
-            partitions: partitions.max(1),
+            partitions: shards.count(),
+            shards,
             own,
             origin,
             position: 0,
@@ -280,7 +289,8 @@ impl Output {
         for (port, buffers) in self.buffers.iter_mut().enumerate() {
             let total: usize = buffers.iter().map(|buffer| buffer.records.len()).sum();
             self.usual_bytes[port] = total / self.partitions as usize;
-            for (receiver, buffer) in (0..).zip(std::mem::take(buffers)).filter(|(_, buffer)| buffer.count > 0) {
+            for (at, buffer) in (0..).zip(std::mem::take(buffers)).filter(|(_, buffer)| buffer.count > 0) {
+                let receiver = if self.ports[port].routing == Routing::Keyed { self.shards.at_range(at) } else { at };
                 let Buffer { records, end, count, .. } = buffer;
                 sections.push(Section { port, receiver, end, count, records: records.into() });
             }
@@ -340,7 +350,7 @@ pub(crate) fn partition_of(slot: u16, partitions: u32) -> u32 {
 
 /// Mixes a position, so that both a source's and a stage's positions spread evenly.
 #[inline]
-fn spread(position: u64) -> u64 {
+pub(super) fn spread(position: u64) -> u64 {
     position.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40
 }
 

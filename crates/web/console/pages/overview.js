@@ -167,7 +167,7 @@ function repartitioning({ wanted, reason, left, obstacle, failure, changes }) {
   return [
     left > 0 && h("p.hint", null, `Changing to ${counted(wanted, "partition")}: ${reason}. ${left} left to replace.`),
     obstacle && notice("warn", prose(`The change waits: ${obstacle}.`)),
-    failure && notice("warn", prose(`The last change was abandoned, and begins again: ${failure}.`)),
+    failure && notice("warn", prose(`The last attempt failed, and the grid tries again: ${failure}.`)),
     rows.length > 0 && h("ul.moves", { "aria-label": "Splits and merges" }, rows),
   ];
 }

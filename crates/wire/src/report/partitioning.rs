@@ -19,7 +19,7 @@ pub struct Partitioning {
     pub left: u32,
     /// Why no change can begin, with the remedy.
     pub obstacle: Option<String>,
-    /// Why the last change was abandoned. It begins again by itself.
+    /// Why the last attempt failed. The grid tries again by itself.
     pub failure: Option<String>,
     /// The splits and merges in progress.
     pub changes: Vec<PartitionChange>,

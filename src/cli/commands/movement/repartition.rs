@@ -93,5 +93,5 @@ pub(crate) fn print(state: &Partitioning, out: &mut (dyn Write + Send)) -> Resul
     let mode = if state.automatic { "automatic" } else { "pinned" };
     output::line(out, &format!("{count}{goal}; {mode}: {}", state.reason))?;
     state.obstacle.iter().try_for_each(|why| output::line(out, &format!("held up: {why}")))?;
-    state.failure.iter().try_for_each(|why| output::line(out, &format!("the last change was abandoned: {why}")))
+    state.failure.iter().try_for_each(|why| output::line(out, &format!("the last attempt failed: {why}")))
 }

@@ -11,8 +11,8 @@ use super::workload::{Entry, Origin, Poison, Posting, SUMMARY_MS, Sum, TOTAL_MS,
 use crate::runner::PLANNED_PANIC;
 use keystead::stream::engine::{Cache, Context, Operator, Record, StateId, StateSpec, StateView};
 use keystead::stream::{
-    Aggregate, Collector, Disorder, Error, ErrorPolicy, Generator, KeyFormat, Pipeline, Result, StageSpec, Stream,
-    Subscription, ToMap, Tumbling, Windowed, decode_event, describe_event,
+    Aggregate, Collector, Disorder, Error, ErrorPolicy, Generator, KeyFormat, Pipeline, Process, Result, StageSpec,
+    Stream, Subscription, ToMap, Tumbling, Unkeyed, Windowed, decode_event, describe_event,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +37,11 @@ pub(super) fn define(pipeline: &Pipeline, kind: &str, workload: Workload, folder
     let tumbling = |ms: i64| Tumbling::of(Duration::from_millis(ms.cast_unsigned()));
 
     let postings = entries.key_by(|entry| entry.account).transform(ACCOUNTS, accounts());
+    let postings = match workload.seed % 3 {
+        // After a split, a key's postings are then in two shards' stages.
+        0 => postings.process("forwards", |_| Forwards).map(|posting| posting),
+        _ => postings,
+    };
     postings.sink("journal", folders.journal.sink(host, linger));
     if kind == NAME {
         postings.sink(SUBSCRIPTION, Subscription::new());
@@ -68,6 +73,17 @@ fn entries(pipeline: &Pipeline, workload: Workload) -> Option<Stream<Entry>> {
         Some(Poison::Source) => Err(Error::failed("a planned failure in the source")),
         _ => Ok(entry),
     }))
+}
+
+struct Forwards;
+
+impl Process<Posting> for Forwards {
+    type Out = Posting;
+
+    fn on_event(&mut self, posting: Posting, cx: &mut Unkeyed<'_, Posting>) -> Result<()> {
+        cx.emit(posting);
+        Ok(())
+    }
 }
 
 fn accounts() -> StageSpec<Posting> {

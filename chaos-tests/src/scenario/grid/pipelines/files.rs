@@ -40,7 +40,8 @@ pub(super) struct Folder<T>(Arc<Mutex<Content<T>>>);
 struct Content<T> {
     /// By launch, partition and batch number.
     files: BTreeMap<(u64, u32, u64), Vec<(Timestamp, T)>>,
-    events: usize,
+    /// The events, in the order in which their files were written.
+    events: Vec<T>,
     /// The first batch that differed from its file.
     changed: Option<String>,
     /// The peer that has just written a new file.
@@ -51,7 +52,13 @@ struct Content<T> {
 impl<T: Clone> Folder<T> {
     fn new(seed: u64, label: &str) -> Self {
         let dice = Dice::new(seed, label);
-        Folder(Arc::new(Mutex::new(Content { files: BTreeMap::new(), events: 0, changed: None, writer: None, dice })))
+        Folder(Arc::new(Mutex::new(Content {
+            files: BTreeMap::new(),
+            events: Vec::new(),
+            changed: None,
+            writer: None,
+            dice,
+        })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Content<T>> {
@@ -65,12 +72,12 @@ impl<T: Clone> Folder<T> {
 
     /// The number of events in all files.
     pub fn count(&self) -> usize {
-        self.lock().events
+        self.lock().events.len()
     }
 
-    /// The events of all files, in order within each partition.
+    /// The events of all files, in the order of their publication.
     pub fn events(&self) -> Vec<T> {
-        self.lock().files.values().flatten().map(|(_, event)| event.clone()).collect()
+        self.lock().events.clone()
     }
 
     /// The peer that has written a file since the last call.
@@ -110,7 +117,7 @@ impl<T: Clone + PartialEq + Send + 'static> Sink<T> for ToFolder<T> {
                 content.changed.get_or_insert(what);
             }
             None => {
-                content.events += events.len();
+                content.events.extend(events.iter().map(|(_, event)| event.clone()));
                 content.files.insert((id.launch, id.partition, id.number), events);
                 content.writer = Some(self.host.clone());
             }

@@ -120,12 +120,13 @@ impl Run {
     pub(in crate::executor) fn follow(&mut self, turn: &mut Turn, (id, slots): FollowerId, following: Following) {
         let mut of_shard = self.journals.all.iter_mut().filter(|((_, own), _)| *own == slots);
         let before = of_shard.find_map(|(_, journal)| journal.followers.remove(&id));
+        let mut join = |map, since, pipeline| {
+            let journal = self.journals.all.entry((map, slots)).or_default();
+            Some(Follower { map, slots, since, position: journal.head + journal.open.len() as u64, pipeline })
+        };
         let after = match following {
-            Following::Join(map, pipeline) => {
-                let journal = self.journals.all.entry((map, slots)).or_default();
-                let position = journal.head + journal.open.len() as u64;
-                Some(Follower { map, slots, since: self.revision, position, pipeline })
-            }
+            Following::Join(map, pipeline) => join(map, self.revision, pipeline),
+            Following::Continue(Follower { map, since, pipeline, .. }) => join(map, since, pipeline),
             Following::Advance(position) => before.map(|follower| Follower { position, ..follower }),
             Following::Rename(pipeline) => before.map(|follower| Follower { pipeline, ..follower }),
             Following::Leave => None,

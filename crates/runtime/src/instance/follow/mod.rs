@@ -11,6 +11,7 @@ use super::stage::{Effects, RunningStage, STEP_BYTES};
 use crate::errors::unavailable;
 use crate::host::ShardHost;
 use crate::pool::Heartbeat;
+use crate::split::{Backlog, Page};
 use crate::stored::ProgressRow;
 use emitted::{Emitted, Entry, Origin};
 use keystead_base::clock::Instant;
@@ -31,6 +32,8 @@ const ADOPT_AFTER: Duration = Duration::from_millis(250);
 pub(super) struct MapReader {
     pub spec: Follow,
     pub follower: Follower,
+    /// Changes from before a split, which precede those in the journal.
+    pub backlog: Option<Backlog>,
     scan: Scan,
     /// The highest watermark of the map's shards: what may be adopted, and what waits for that.
     adoptable: Timestamp,
@@ -48,6 +51,7 @@ impl MapReader {
             let mut commit = Commit { followers, ..Commit::default() };
             let progress = ProgressRow { checkpoint: None, ..instance.progress(node, shard)? };
             progress.store(layout.progress(node), shard, &mut commit.writes)?;
+            Backlog::of(rows, layout, node).delete(rows, &mut commit.writes);
             instance.commit(commit).await?;
         }
         let cancelled = || Error::new(Code::NotReady, "the pipeline no longer follows its map");
@@ -57,7 +61,8 @@ impl MapReader {
             instance.commit(Commit { followers, ..Commit::default() }).await?;
         }
         let scan = Scan::decode(instance.progress(node, shard)?.checkpoint, spec)?;
-        Ok(Some(MapReader { spec: spec.clone(), follower, scan, adoptable: Timestamp::MIN, heard: None }))
+        let backlog = Backlog::of(rows, layout, node).if_any(rows);
+        Ok(Some(MapReader { spec: spec.clone(), follower, backlog, scan, adoptable: Timestamp::MIN, heard: None }))
     }
 
     pub fn is_scanning(&self) -> bool {
@@ -71,7 +76,8 @@ impl MapReader {
 
     /// Whether a step has something to emit or to report.
     pub fn has_input(&self, host: &ShardHost) -> bool {
-        self.is_scanning() || self.follower.backlog(&host.rows.replica).ok() != Some(0) || self.is_dropped(host)
+        let has_changes = self.backlog.is_some() || self.follower.backlog(&host.rows.replica).ok() != Some(0);
+        self.is_scanning() || has_changes || self.is_dropped(host)
     }
 
     fn is_dropped(&self, host: &ShardHost) -> bool {
@@ -106,6 +112,7 @@ impl MapReader {
 struct Pass {
     scan: Scan,
     position: u64,
+    page: Option<Page>,
     /// The entries that were looked at, and those that had changed.
     items: usize,
     events: u64,
@@ -120,7 +127,8 @@ impl RunningStage {
                     .with_remedy("create the map and run `keystead pipeline resume`, or cancel the pipeline"));
             };
             self.out.hold_watermark(reader.holds_watermark().then_some(self.progress.watermark));
-            let mut pass = Pass { scan: reader.scan.clone(), position: reader.follower.position, items: 0, events: 0 };
+            let mut pass =
+                Pass { scan: reader.scan.clone(), position: reader.follower.position, page: None, items: 0, events: 0 };
             let mut emitted = Emitted::new(self.layout.state(self.node, 0), &reader.spec);
             let (mut io, mut payload) = (StepIo::new(host, &mut self.out, host.now), Vec::new());
             let state = emitted.id;
@@ -149,6 +157,10 @@ impl RunningStage {
                 continue;
             }
             emitted.store(&mut writes);
+            if let Some(page) = &pass.page {
+                reader.backlog =
+                    reader.backlog.take().and_then(|backlog| backlog.advance(&host.rows, page, &mut writes));
+            }
             if reader.is_scanning() && pass.scan == Scan::Done && planted(Bug::SkipJournal) {
                 pass.position = journal::head(&host.rows.replica, reader.follower.journal()).map_err(unavailable)?;
             }
@@ -177,6 +189,14 @@ impl Pass {
     fn run(&mut self, reader: &MapReader, host: &ShardHost, state: u32, take: Take<'_>) -> Result<()> {
         let waits = reader.is_scanning() && (reader.spec.shards.is_some() || planted(Bug::SkipJournal));
         let mut has_room = true;
+        if let Some(backlog) = reader.backlog.as_ref().filter(|_| !waits) {
+            let mut page = backlog.first(&host.rows).map_err(unavailable)?;
+            while has_room && let Some((row, value)) = page.take_change().map_err(unavailable)? {
+                has_room = take(self, Some(Entry::of(&row, value.as_ref())?), Origin::Journal)?;
+            }
+            self.page = Some(page);
+            return Ok(());
+        }
         while has_room && !waits {
             let changes =
                 journal::read(&host.rows.replica, reader.follower.journal(), self.position).map_err(unavailable)?;

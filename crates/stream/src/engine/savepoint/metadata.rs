@@ -1,10 +1,14 @@
 //! The `_metadata` file: `KSSP` | version (1) | MessagePack with field names | XXH3 of all before (8, big-endian).
+//!
+//! Parts are in the order of their slots. Senders and receivers are [numbers of shards](crate::engine::Shards). In
+//! version 1 a part's number is its index. Version 2 is written only if it is not; its stages' positions then name it.
 
 use super::damaged;
 use super::data::Item;
+use super::plan::is_source;
 use crate::connector::Progress;
 use crate::engine::output::INDEX_BITS;
-use crate::engine::{Graph, Metrics, Role, Seen};
+use crate::engine::{Graph, Metrics, Role, Routing, Seen};
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
 use bytes::Bytes;
@@ -16,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const METADATA: &str = "_metadata";
 
 const MAGIC: &[u8] = b"KSSP";
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 /// A partition is saved whole again after this many incremental files.
 const MAX_DELTAS: usize = 16;
 
@@ -216,7 +220,8 @@ impl Part {
 impl Metadata {
     /// The file's bytes.
     pub fn encode(&self) -> Result<Bytes> {
-        let mut out = [MAGIC, &[VERSION]].concat();
+        let is_renumbered = (0..self.parts.len() as u32).any(|part| self.shard_of(part) != part);
+        let mut out = [MAGIC, &[if is_renumbered { VERSION } else { 1 }]].concat();
         rmp_serde::encode::write_named(&mut out, self)?;
         out.extend(xxh3_64(&out).to_be_bytes());
         Ok(out.into())
@@ -231,8 +236,8 @@ impl Metadata {
         if xxh3_64(content) != u64::from_be_bytes(*checksum) {
             return Err(wrong("is truncated or has a wrong checksum"));
         }
-        if *version != VERSION {
-            let cause = format!("the savepoint has format version {version}; this release reads version {VERSION}");
+        if !(1..=VERSION).contains(version) {
+            let cause = format!("the savepoint has format version {version}; this release reads up to {VERSION}");
             return Err(Error::new(ErrorKind::Invalid, cause).with_remedy("use the release that wrote it"));
         }
         let metadata: Metadata = rmp_serde::from_slice(body).map_err(|_| wrong("cannot be decoded"))?;
@@ -254,14 +259,35 @@ impl Metadata {
         if self.parts.is_empty() || self.graph.check().is_err() || !self.parts.iter().all(is_valid) {
             return Err(damaged("the savepoint's parts do not fit its graph"));
         }
+        let mut shards = Vec::from_iter((0..self.parts.len() as u32).map(|part| self.shard_of(part) as usize));
+        shards.sort_unstable();
+        if !shards.into_iter().eq(0..self.parts.len()) {
+            return Err(damaged("the savepoint's parts are not those of its shards"));
+        }
         for (at, edge) in edges.iter().enumerate().filter(|(_, edge)| nodes[edge.from].role == Role::Operator) {
             let sent = |part: &Part| part.position(edge.from).map_or(0, |sender| sender.position);
-            let sent: Vec<u64> = self.parts.iter().map(sent).collect();
+            let sent: Vec<u64> = self.by_shard().map(sent).collect();
             if self.parts.iter().any(|part| self.marks(part, at).iter().zip(&sent).any(|(mark, sent)| mark > sent)) {
                 return Err(damaged(format!("the savepoint is not a consistent cut at stage {}", nodes[edge.to].uid)));
             }
         }
         Ok(())
+    }
+
+    /// The number of the shard that saved a part.
+    fn shard_of(&self, part: u32) -> u32 {
+        let is_stage = |position: &&Position| self.graph.nodes.get(position.node).is_some_and(|node| !is_source(node));
+        let positions = self.parts.get(part as usize).into_iter().flat_map(|part| &part.positions);
+        positions.filter(is_stage).map(|position| position.sender).next().unwrap_or(part)
+    }
+
+    /// The index of the part that a shard saved.
+    pub(super) fn part_of(&self, shard: u32) -> u32 {
+        std::iter::once(shard).chain(0..self.parts.len() as u32).find(|at| self.shard_of(*at) == shard).unwrap_or(shard)
+    }
+
+    fn by_shard(&self) -> impl Iterator<Item = &Part> {
+        (0..self.parts.len() as u32).map(|shard| &self.parts[self.part_of(shard) as usize])
     }
 
     /// By sender: the position below which a partition has processed an edge's records.
@@ -273,10 +299,8 @@ impl Metadata {
 
     /// The position from which a channel's records are still in flight.
     pub(super) fn pending_from(&self, edge: usize, sender: u32, receiver: u32) -> u64 {
-        let Some((to, part)) = self.graph.edges.get(edge).map(|edge| edge.to).zip(self.parts.get(receiver as usize))
-        else {
-            return u64::MAX;
-        };
+        let part = self.parts.get(self.part_of(receiver) as usize);
+        let Some((to, part)) = self.graph.edges.get(edge).map(|edge| edge.to).zip(part) else { return u64::MAX };
         match self.graph.nodes[to].role {
             Role::Sink { .. } | Role::Subscription => part.position(to).map_or(0, |sink| sink.position),
             _ => self.marks(part, edge).get(sender as usize).copied().unwrap_or(0),
@@ -310,7 +334,11 @@ impl Metadata {
         let edges: Vec<usize> = self.graph.outputs(split.node).collect();
         let earlier = split.seen.iter().filter_map(|seen| Some((*edges.get(seen.port)?, seen.marks.clone())));
         let mark = |part: &Part, edge| self.marks(part, edge).get(split.sender as usize).copied().unwrap_or(0);
-        let now = edges.iter().map(|edge| (*edge, self.parts.iter().map(|part| mark(part, *edge)).collect()));
+        let marks = |edge: usize| match self.graph.edges[edge].routing {
+            Routing::Spread => self.by_shard().map(|part| mark(part, edge)).collect(),
+            _ => Vec::from_iter(self.parts.iter().map(|part| mark(part, edge))),
+        };
+        let now = edges.iter().map(|edge| (*edge, marks(*edge)));
         let first = split.counts[0] << INDEX_BITS;
         earlier.chain(now).filter(|(_, marks)| marks.iter().any(|mark| *mark > first)).collect()
     }

@@ -18,6 +18,7 @@ pub use data::{DATA_SUFFIX, Item, PartWriter};
 #[doc(hidden)]
 pub use mapping::{Convert, Mapper, Mapping, Origin, Rekey, SavedRow};
 pub use metadata::{Channel, Content, DataFile, METADATA, Metadata, Part, Position, Purpose, Size};
+pub(super) use plan::Form;
 pub use plan::Plan;
 pub use restore::{NodeRows, Pending, Remainder, Restorer, Step};
 pub(crate) use schema::{Check, Schemas, check};

@@ -19,7 +19,7 @@ pub(super) const HEADER: &[u8] = &[0xFF];
 
 /// How a state's rows are laid out and redistributed, as far as its kind tells.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(in crate::engine) enum Form {
     /// A process function's value, behind a stamp.
     Value,
     /// A process function's keyed list or map: a header, and elements behind stamps.

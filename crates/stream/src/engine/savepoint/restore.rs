@@ -258,15 +258,16 @@ impl Restorer {
     ) -> Result<()> {
         let (plan, mut cursor) = (&*self.plan, Cursor::default());
         let (from, ends) = (plan.saved.pending_from(edge, sender, receiver), plan.graph.edges[new]);
-        let sink = plan.saved.parts.get(receiver as usize).and_then(|it| it.position(plan.saved.graph.edges[edge].to));
+        let part = plan.saved.part_of(receiver);
+        let sink = plan.saved.parts.get(part as usize).and_then(|it| it.position(plan.saved.graph.edges[edge].to));
         let is_pushed = matches!(plan.graph.nodes[ends.from].role, Role::Push { .. });
         while let Some(record) = cursor.read(records)? {
             let Record { kind, position, scope, time, watermark, payload } = record;
             let is_mine = match ends.routing {
                 Routing::Keyed => partition_of(scope.slot, plan.partitions) == self.partition,
-                Routing::Broadcast => plan.donor(self.partition) == receiver,
+                Routing::Broadcast => plan.donor(self.partition) == part,
                 Routing::Forward if is_pushed => self.hosts_push(ends.from),
-                _ => plan.heir(receiver) == self.partition,
+                _ => plan.heir(part) == self.partition,
             };
             if position < from || !is_mine {
                 continue;

@@ -31,7 +31,7 @@ pub fn changing(observations: &GridObservations) -> Vec<Finding> {
         (Some(why), _) => Finding::new(Severity::Warning, "repartition_held_up", what, why),
         (None, Some(why)) => {
             Finding::new(Severity::Warning, "repartition_retried", what, "remove the cause; the grid tries again")
-                .shown_by(format!("the last change was abandoned: {why}"))
+                .shown_by(format!("the last attempt failed: {why}"))
         }
         (None, None) => Finding::new(Severity::Note, "repartitioning", what, "wait; the grid serves meanwhile"),
     };

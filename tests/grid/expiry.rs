@@ -306,3 +306,22 @@ async fn a_cache_with_more_entries_than_are_tracked_keeps_no_old_ones() {
     assert!(old <= 5 && new >= 90, "{old} of 100 old entries are left, and {new} of 100 new ones");
     grid.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_write_finds_its_victims_and_a_refused_one_forgets_no_use() {
+    let (grid, client) = alone(&SetClock::new()).await;
+    let options = MapOptions::default().max_entries(2_000).max_bytes(400_000).eviction(Eviction::Lru);
+    create(&client, "cache", options).await;
+    fill(&client, 0..1_000).await;
+    let entries = (150..1_100).map(|key| (format!("{{one}}{key}"), Value::utf8("v")));
+    client.put_many("cache", entries).await.expect("evicts 100 of the 150 others");
+
+    for key in 150..160 {
+        text(&client, "cache", &format!("{{one}}{key}")).await.expect("is there");
+    }
+    let huge = client.put("cache", "{one}huge", Value::utf8("x".repeat(200_001))).await;
+    assert_eq!(huge.expect_err("larger than the share").code, Code::MapFull);
+    fill(&client, 2_000..2_500).await;
+    assert_eq!(held(&client, 150..160).await, 10, "the entries that were read");
+    grid.shutdown().await;
+}

@@ -91,11 +91,19 @@ pub struct PipelineRow {
     /// The number that its shards are being split to. It does not run meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub splitting_to: Option<u32>,
+    /// Records that were forwarded before its last split may still look up their old shard's keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_former_shards: bool,
     #[serde(flatten)]
     pub extra: Extra,
 }
 
 impl PipelineRow {
+    /// The fields that a split of its shards changes.
+    pub fn split_phase(&self) -> (Option<u32>, Option<u32>, bool) {
+        (self.shards, self.splitting_to, self.needs_former_shards)
+    }
+
     /// The maps that its sources follow.
     pub fn followed_maps(&self) -> impl Iterator<Item = &str> {
         self.graph.nodes.iter().filter_map(|node| if let Role::Follow(it) = &node.role { Some(&*it.map) } else { None })

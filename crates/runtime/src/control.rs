@@ -179,6 +179,7 @@ impl Runtime {
             shards: None,
             former_shards: Vec::new(),
             splitting_to: None,
+            needs_former_shards: false,
             extra: Default::default(),
         };
         let bytes = meta::Row::encode(&row)?;

@@ -3,7 +3,7 @@
 use super::errors::unavailable;
 use super::shard::ShardRows;
 use bytes::Bytes;
-use keystead_base::types::{MapDescriptor, Slot, StoredValue, ValueCodec, affinity_of, slot_of};
+use keystead_base::types::{MapDescriptor, Slot, SlotRange, StoredValue, ValueCodec, affinity_of, slot_of};
 use keystead_partition::{MapDirectory, rows as map_rows};
 use keystead_stream::engine::rows::{self, Table};
 use keystead_stream::engine::{Host, MapCodec, MapValue, Scope, StoredRow};
@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub(super) struct ShardHost {
     pub rows: ShardRows,
     pub slots: RangeInclusive<u16>,
+    /// The slots of the maps that it may read. After a split they are the old shard's for a while.
+    pub readable: SlotRange,
     maps: Arc<dyn MapDirectory>,
     /// The step's processing time, by which map entries expire.
     pub now: Timestamp,
@@ -23,7 +25,7 @@ pub(super) struct ShardHost {
 impl ShardHost {
     pub fn new(rows: ShardRows, maps: Arc<dyn MapDirectory>) -> Self {
         let slots = rows.slots.numbers();
-        ShardHost { now: Timestamp(rows.replica.time_ms().cast_signed()), rows, slots, maps }
+        ShardHost { readable: rows.slots, now: Timestamp(rows.replica.time_ms().cast_signed()), rows, slots, maps }
     }
 
     /// Advances the processing time to the clock. It never goes back behind a committed step.
@@ -57,7 +59,7 @@ impl ShardHost {
             return Ok(self.maps.copy(&map.name).ok_or_else(missing)?.get(key).map_err(unavailable)?.0);
         }
         let slot = slot_in(map, key);
-        if !self.slots.contains(&slot.0) {
+        if !self.readable.contains(slot) {
             let cause = format!("a key of map {:?} is in another partition", map.name);
             return Err(Error::failed(cause).with_remedy("key the stream by the map's key, or use a replicated map"));
         }

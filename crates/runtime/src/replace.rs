@@ -79,8 +79,17 @@ fn switch(
             .unwrap_or_else(|| Error::new(Code::ConditionFailed, "the new pipeline was paused")));
     }
     let (ids, checkpoints) = (present.row.ids.clone(), old.and_then(|old| old.checkpoints.clone()));
-    let PipelineRow { launch, shards, former_shards, splitting_to, .. } = present.row.clone();
-    let row = PipelineRow { launch, ids, checkpoints, shards, former_shards, splitting_to, ..wanted.clone() };
+    let PipelineRow { launch, shards, former_shards, splitting_to, needs_former_shards, .. } = present.row.clone();
+    let row = PipelineRow {
+        launch,
+        ids,
+        checkpoints,
+        shards,
+        former_shards,
+        splitting_to,
+        needs_former_shards,
+        ..wanted.clone()
+    };
     let (mut changes, mut swapped) = ([also(view)?, pipelines::rename(view, present, &row)?].concat(), Vec::new());
     let layouts = [Layout::of_ids(wanted), Layout::of_ids(standby)];
     for (name, other) in

@@ -126,7 +126,8 @@ impl Runtime {
         Box::pin(async move {
             let cluster = &self.env.cluster;
             let mut views = cluster.watch_view();
-            let [mut cleaning, mut advertising, mut splitting]: [Option<Task>; 3] = Default::default();
+            let (mut cleaning, mut advertising): (Option<Task>, Option<Task>) = (None, None);
+            let mut splitting = BTreeMap::new();
             let _stop = StopOnDrop(self);
             loop {
                 let view = views.borrow_and_update().clone();
@@ -139,9 +140,11 @@ impl Runtime {
                     if advertising.as_ref().is_none_or(Task::is_finished) {
                         advertising = self.advertise(&view);
                     }
-                    if splitting.is_none() {
-                        splitting = self.myself.upgrade().map(|runtime| spawn(split::work(runtime)));
-                    }
+                    let keep_or_start = |launch| {
+                        let start = || self.myself.upgrade().map(|runtime| spawn(split::work(runtime, launch)));
+                        Some((launch, splitting.remove(&launch).or_else(start)?))
+                    };
+                    splitting = split::due(&view).map(|each| each.row.launch).filter_map(keep_or_start).collect();
                 }
                 tokio::select! {
                     biased;

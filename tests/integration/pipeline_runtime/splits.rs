@@ -64,6 +64,8 @@ impl Process<Total> for Forwards {
     type Out = Total;
 
     fn on_event(&mut self, total: Total, cx: &mut Unkeyed<'_, Total>) -> Result<()> {
+        // The key is local, unless a split has come between the stages.
+        cx.lookup::<i64>("counters", &total.0)?;
         cx.emit(total);
         Ok(())
     }
@@ -127,6 +129,7 @@ async fn a_pipeline_continues_exactly_through_splits_a_kill_and_a_join() {
     let events = 20 * RATE;
     let (mut peers, store) = (Peers::start(3, register).await, tempfile::tempdir().unwrap());
     let client = peers.client().await;
+    client.create_map("counters", KeyCodec::Bytes, ValueCodec::I64, 0).await.unwrap();
     let pipeline = client.pipelines().launch("mixed", &(events, RATE)).await.unwrap();
     let (mut subscriber, mut outputs) = (pipeline.subscribe::<Total>("out"), Vec::new());
     while outputs.len() < 300 {
@@ -158,7 +161,8 @@ async fn a_pipeline_continues_exactly_through_splits_a_kill_and_a_join() {
     assert!(last.values().all(|(_, rules)| *rules == 3));
     drop(peers);
 
-    let other = Peers::start(1, |builder| register(builder).partitions(3)).await;
+    let other = Peers::start(1, |builder| register(builder).partitions(12)).await;
+    other.client().await.create_map("counters", KeyCodec::Bytes, ValueCodec::I64, 0).await.unwrap();
     let mut restore = Restore::from_savepoint(&savepoint.url);
     restore.arguments = Some(serde_json::json!([events, 100 * RATE]));
     assert_totals(&other.client().await.pipelines().restore(&restore).await.unwrap(), events).await;

@@ -21,7 +21,8 @@ def worker(program: str, *arguments: str) -> Iterator[None]:
         yield
     finally:
         process.terminate()
-    expect(process.wait(PATIENCE), 0)
+    # RQ's worker can miss its own signal to stop listening, with Redis too. It then waits for 60 s.
+    expect(process.wait(60 + PATIENCE), 0)
 
 
 def expect(actual: object, expected: object) -> None:

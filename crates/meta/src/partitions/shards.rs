@@ -33,7 +33,10 @@ pub(super) fn check_divisible(view: &MetaView, partitions: u32) -> Result<()> {
 /// The error if some pipeline's shards do not fit this many partitions now.
 pub(super) fn check_fit(view: &MetaView, partitions: u32) -> Result<()> {
     let mut pipelines = view.extensions.pipelines.all().map(|each| &each.row);
-    let Some(row) = pipelines.find(|row| !view.shards(row).is_multiple_of(partitions)) else { return Ok(()) };
+    let needed = |row: &PipelineRow| {
+        row.former_shards.last().copied().filter(|_| row.needs_former_shards).unwrap_or_else(|| view.shards(row))
+    };
+    let Some(row) = pipelines.find(|row| !needed(row).is_multiple_of(partitions)) else { return Ok(()) };
     Err(Error::new(Code::ConditionFailed, format!("the shards of the pipeline {:?} have not been split", row.name)))
 }
 
@@ -66,7 +69,9 @@ impl MetaView {
     /// The number that a pipeline's shards should begin to split to, for the wanted partitions.
     pub fn shards_due(&self, pipeline: &PipelineRow) -> Option<u32> {
         let wanted = self.partition_table()?.wanted;
-        let is_due = pipeline.splitting_to.is_none() && !self.shards(pipeline).is_multiple_of(wanted);
+        let is_due = pipeline.splitting_to.is_none()
+            && !pipeline.needs_former_shards
+            && !self.shards(pipeline).is_multiple_of(wanted);
         (is_due && self.may_move(MoveReason::Share)).then(|| fitting(self, pipeline, wanted).ok()).flatten()
     }
 }
@@ -83,20 +88,23 @@ pub fn begin_shard_split(view: &MetaView, name: &str, revision: u64) -> Result<V
     replace(present, Some(&PipelineRow { splitting_to: Some(count), ..present.row.clone() }))
 }
 
-/// Lets a launch continue, once each of its shards has been split to `count`.
+/// Lets a launch continue, once each of its shards has been split to `count`. While it `needs_former_shards`, those
+/// stay within one partition each, and this is called again.
 ///
 /// # Errors
 /// `Internal` when the row cannot be encoded.
-pub fn end_shard_split(view: &MetaView, launch: u64, count: u32) -> Result<Vec<RowChange>> {
-    let mut pipelines = view.extensions.pipelines.all();
-    let Some(present) = pipelines.find(|it| (it.row.launch, it.row.splitting_to) == (launch, Some(count))) else {
+pub fn end_shard_split(view: &MetaView, launch: u64, count: u32, needs_former_shards: bool) -> Result<Vec<RowChange>> {
+    let Some(present) = view.extensions.pipelines.all().find(|it| it.row.launch == launch) else {
         return Ok(Vec::new());
     };
-    let former_shards = view.shard_numbers(&present.row).split_to(count).former().to_vec();
-    replace(
-        present,
-        Some(&PipelineRow { shards: Some(count), former_shards, splitting_to: None, ..present.row.clone() }),
-    )
+    let mut row = present.row.clone();
+    if row.splitting_to == Some(count) {
+        row.former_shards.push(view.shards(&present.row));
+        (row.shards, row.splitting_to, row.needs_former_shards) = (Some(count), None, needs_former_shards);
+    } else if row.shards == Some(count) {
+        row.needs_former_shards &= needs_former_shards;
+    }
+    if row == present.row { Ok(Vec::new()) } else { replace(present, Some(&row)) }
 }
 
 /// Records why a due split of shards does not begin, as the failure of the change that waits for it.

@@ -184,7 +184,9 @@ fn partitions_split_only_after_the_shards_of_every_pipeline() {
     assert_eq!(begin_shard_split(&rows.view(), "p", present(&rows).revision + 1), Ok(Vec::new()));
     rows.write_all(&begin_shard_split(&rows.view(), "p", present(&rows).revision).expect("encodes"));
     assert_eq!((present(&rows).row.splitting_to, begin_next(&mut rows)), (Some(6), None));
-    rows.write_all(&end_shard_split(&rows.view(), u64::MAX, 6).expect("encodes"));
+    rows.write_all(&end_shard_split(&rows.view(), u64::MAX, 6, true).expect("encodes"));
+    assert_eq!(begin_next(&mut rows), None, "its forwarded records need the old shards' keys");
+    rows.write_all(&end_shard_split(&rows.view(), u64::MAX, 6, false).expect("encodes"));
     let row = present(&rows).row;
     assert_eq!((row.shards, &row.former_shards[..], row.splitting_to), (Some(6), &[2][..], None));
     assert_eq!(std::iter::from_fn(|| commit_next(&mut rows)).count(), 2);

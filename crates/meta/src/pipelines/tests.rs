@@ -29,6 +29,7 @@ pub(crate) fn pipeline(name: &str) -> PipelineRow {
         shards: None,
         former_shards: Vec::new(),
         splitting_to: None,
+        needs_former_shards: false,
         extra: Extra::new(),
     }
 }

@@ -161,20 +161,18 @@ impl Run {
             return Ok(());
         }
         let mut spared: BTreeSet<Bytes> = last.keys().map(|row| (*row).clone()).collect();
+        let mut locked = 0;
         while share.is_exceeded_by(after) {
-            let victim = if victims.len() + spared.len() - last.len() < MAX_VICTIMS {
-                self.victim(map, &spared, victims)
-            } else {
-                None
-            };
+            let victim = if victims.len() + locked < MAX_VICTIMS { self.victim(map, &spared) } else { None };
             let Some(victim) = victim else {
-                return Err(match spared.len() > last.len() {
+                return Err(match locked > 0 {
                     true => Error::new(Code::Overloaded, "transactions have locked the entries that could be evicted"),
                     false => full(map, share, before),
                 });
             };
+            spared.insert(victim.clone());
             if self.is_in_locked_slot(&victim) {
-                spared.insert(victim);
+                locked += 1;
                 continue;
             }
             after = after.with(victim.len(), self.weight(&victim), None);
@@ -184,21 +182,21 @@ impl Run {
     }
 
     /// Picks one entry of a map to evict.
-    fn victim(&mut self, map: &MapDescriptor, spared: &BTreeSet<Bytes>, chosen: &[Bytes]) -> Option<Bytes> {
+    fn victim(&mut self, map: &MapDescriptor, spared: &BTreeSet<Bytes>) -> Option<Bytes> {
         if map.options.eviction == Eviction::None {
             return None;
         }
         let limited = self.limits.get(&map.id)?;
-        let has_untracked = limited.size.entries > (limited.uses.tracked() + chosen.len()) as u64;
-        let untracked = has_untracked.then(|| self.untracked(map.id, SAMPLES, spared, chosen)).flatten();
+        let has_untracked = limited.size.entries > limited.uses.tracked() as u64;
+        let untracked = has_untracked.then(|| self.untracked(map.id, SAMPLES, spared)).flatten();
         let now_ms = self.view.now_ms();
         untracked
-            .or_else(|| self.limits.get_mut(&map.id)?.uses.victim(now_ms, spared, &*self.random))
-            .or_else(|| self.untracked(map.id, 2 * MAX_VICTIMS + spared.len(), spared, chosen))
+            .or_else(|| self.limits.get(&map.id)?.uses.victim(now_ms, spared, &*self.random))
+            .or_else(|| self.untracked(map.id, MAX_VICTIMS + spared.len(), spared))
     }
 
     /// An entry without access statistics, among the next `most` of a walk that goes round the map.
-    fn untracked(&mut self, map: MapId, most: usize, spared: &BTreeSet<Bytes>, chosen: &[Bytes]) -> Option<Bytes> {
+    fn untracked(&mut self, map: MapId, most: usize, spared: &BTreeSet<Bytes>) -> Option<Bytes> {
         let limited = self.limits.get_mut(&map)?;
         let (mut left, mut ends) = (most, 0);
         // The second end of the map completes a round.
@@ -208,8 +206,7 @@ impl Run {
             left = left.saturating_sub(rows.len());
             for row in rows {
                 limited.searched = row.clone();
-                let is_free = || !spared.contains(&row) && !chosen.contains(&row);
-                if !limited.uses.is_tracked(&row) && self.view.row_len(&row).is_some() && is_free() {
+                if !limited.uses.is_tracked(&row) && self.view.row_len(&row).is_some() && !spared.contains(&row) {
                     return Some(row);
                 }
             }

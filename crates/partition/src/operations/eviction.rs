@@ -105,8 +105,10 @@ impl AccessStats {
             (known.at_ms, known.number, known.count) = (now_ms, self.accesses, count.saturating_add(u8::from(rises)));
             return;
         }
-        if self.all.len() >= self.capacity {
-            self.victim(now_ms, &BTreeSet::new(), random);
+        if self.all.len() >= self.capacity
+            && let Some(worst) = self.victim(now_ms, &BTreeSet::new(), random)
+        {
+            self.gone(&worst);
         }
         // A row's bytes are shared by vector and map, and are no part of a larger buffer.
         self.positions.insert(row.clone(), self.all.len());
@@ -128,24 +130,19 @@ impl AccessStats {
         }
     }
 
-    /// Picks a tracked victim that is not in `spared`, and stops tracking it.
-    pub(crate) fn victim(&mut self, now_ms: u64, spared: &BTreeSet<Bytes>, random: &dyn Random) -> Option<Bytes> {
+    /// Picks a tracked victim that is not in `spared`. It stays tracked, since the write may yet be refused.
+    pub(crate) fn victim(&self, now_ms: u64, spared: &BTreeSet<Bytes>, random: &dyn Random) -> Option<Bytes> {
         // Examine a small set exhaustively: samples would repeat or hit spared entries.
         let few = self.all.len() <= SAMPLES + spared.len();
         let draws = if few { self.all.len() } else { SAMPLES };
         let draw = |turn: usize| if few { turn } else { (random.next_u64() % self.all.len() as u64) as usize };
-        let worst = (0..draws).map(draw).filter(|position| !spared.contains(&self.all[*position].row)).min_by_key(
-            |position| {
-                let one = &self.all[*position];
-                match self.eviction {
-                    Eviction::Lfu => (one.count_at(now_ms), one.number),
-                    Eviction::Lru | Eviction::None => (0, one.number),
-                }
-            },
-        )?;
-        let row = self.all[worst].row.clone();
-        self.forget_at(worst);
-        Some(row)
+        let is_free = |one: &&Use| !spared.contains(&one.row);
+        let worst =
+            (0..draws).map(|turn| &self.all[draw(turn)]).filter(is_free).min_by_key(|one| match self.eviction {
+                Eviction::Lfu => (one.count_at(now_ms), one.number),
+                Eviction::Lru | Eviction::None => (0, one.number),
+            });
+        worst.or_else(|| self.all.iter().find(is_free)).map(|one| one.row.clone())
     }
 }
 

@@ -7,6 +7,7 @@ use super::{Instance, RETRY, Stop};
 use crate::errors::cut;
 use crate::exchange::{Chunk, Inbox, Message, Outgoing, Received};
 use crate::host::ShardHost;
+use crate::layout::slots_of;
 use crate::pool::Heartbeat;
 use crate::split::SplitRow;
 use crate::stored::OutboxRow;
@@ -17,7 +18,7 @@ use keystead_base::planted::{Bug, planted};
 use keystead_partition::Memory;
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::Writes;
-use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Stage, TimeDomain};
+use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Shards, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +88,10 @@ impl Drop for Account {
 impl<'a> Stepper<'a> {
     pub async fn load(instance: &'a Instance, split: &SplitRow) -> Result<Self, Stop> {
         let (endpoint, layout) = (&instance.endpoint, instance.layout());
-        let host = ShardHost::new(endpoint.port.rows.clone(), instance.pipeline.env.cluster.maps());
+        let mut host = ShardHost::new(endpoint.port.rows.clone(), instance.pipeline.env.cluster.maps());
+        if let Some((before, former)) = layout.numbers.former().split_last().filter(|_| split.unbounded() != 0) {
+            host.readable = slots_of(&Shards::new(former, *before), endpoint.shard);
+        }
         let mut stages = Vec::new();
         for node in 0..layout.graph.nodes.len() {
             stages.extend(load_stage(instance, node, &host, split).await?);

@@ -2,7 +2,7 @@
 
 use super::{Answer, Leader, Request, unexpected};
 use crate::runtime::Runtime;
-use crate::split::{Backlog, SplitRow};
+use crate::split::{Backlog, SplitRow, check_fit};
 use crate::stored::OutboxRow;
 use keystead_base::clock::Instant;
 use keystead_base::error::Result;
@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct SplitState {
     /// The count that its rows have been divided for; 0 in between.
     pub shards: u32,
+    /// Whether a stage has yet to process records that were forwarded to it before the last split.
+    pub has_forwarded: bool,
     /// Why no split may begin. It continues a sentence that ends with "while".
     pub obstacle: Option<String>,
 }
@@ -32,8 +34,17 @@ impl Leader<'_> {
     /// Needs no leadership check: rows stay divided, and an obstacle that has gone does not return.
     pub(super) fn split_state(&self) -> Result<Answer> {
         let row = SplitRow::load(&self.port.rows, self.layout)?;
-        let obstacle = if self.row.splitting_to.is_some() { None } else { self.obstacle(&row)? };
-        Ok(Answer::Split(SplitState { shards: if row.is_divided { row.shards } else { 0 }, obstacle }))
+        let obstacle = if self.row.splitting_to.is_some() {
+            None
+        } else {
+            check_fit(&self.port.rows, self.layout)?;
+            self.obstacle(&row)?
+        };
+        Ok(Answer::Split(SplitState {
+            shards: if row.is_divided { row.shards } else { 0 },
+            has_forwarded: row.unbounded() != 0,
+            obstacle,
+        }))
     }
 
     fn obstacle(&self, split: &SplitRow) -> Result<Option<String>> {

@@ -136,9 +136,15 @@ impl Runtime {
     ) -> Result<()> {
         let Token { node, next, .. } = self.token(row, sink, Some(token))?;
         let read = (0..).zip(next).filter_map(|(shard, next)| Some((shard, next.filter(|next| *next > 0)?)));
-        let requests = Vec::from_iter(read.map(|(shard, next)| (shard, Request::Acknowledge { node, next })));
-        let (_, answers) = self.ask_across_splits(row, &|_| requests.clone(), until).await;
-        answers.into_iter().try_for_each(|answer| answer.map(drop))
+        let (mut left, shards) = (Vec::from_iter(read), self.shards_of(row));
+        // Ancestors first, or after an error a new subscriber could get a key's older outputs without the newer ones.
+        for count in shards.former().iter().copied().chain([u32::MAX]) {
+            let born = left.extract_if(.., |(shard, _)| *shard < count);
+            let requests = Vec::from_iter(born.map(|(shard, next)| (shard, Request::Acknowledge { node, next })));
+            let (_, answers) = self.ask_across_splits(row, &|_| requests.clone(), until).await;
+            answers.into_iter().try_for_each(|answer| answer.map(drop))?;
+        }
+        Ok(())
     }
 }
 

@@ -73,11 +73,37 @@ impl Runtime {
             progress.set("draining", 0, 0);
             self.drain(row).await;
         }
+        loop {
+            let frozen = self.freeze(row).await?;
+            let saved = self.save_and_remove(target, folder, &frozen, progress).await;
+            // A split of its shards has changed the revision, which lifts the fence.
+            let has_split = |now: &Versioned<PipelineRow>| {
+                now.row.state == frozen.row.state
+                    && (now.row.splitting_to.is_some() || now.row.split_phase() != frozen.row.split_phase())
+            };
+            if saved.is_ok() || !self.same_launch(&self.env.cluster.view(), row).is_ok_and(has_split) {
+                return saved;
+            }
+        }
+    }
+
+    /// Pauses a pipeline, and returns its row.
+    async fn freeze(&self, row: &PipelineRow) -> Result<Versioned<PipelineRow>> {
         self.rewrite(row, None, |state| {
             Some(if state == PipelineState::Running { PipelineState::Paused } else { state })
         })
         .await?;
-        let frozen = self.same_launch(&self.env.cluster.view(), row)?.clone();
+        self.same_launch(&self.env.cluster.view(), row).cloned()
+    }
+
+    async fn save_and_remove(
+        &self,
+        target: &Target<'_>,
+        folder: &Folder,
+        frozen: &Versioned<PipelineRow>,
+        progress: &Reporter,
+    ) -> Result<Metadata> {
+        let row = target.row;
         let saved = async {
             if frozen.row.state == PipelineState::Running {
                 return Err(resumed());

@@ -13,6 +13,8 @@ use keystead_stream::engine::rows::{self, RowKey, Table, Writes};
 use keystead_stream::engine::{Scope, varint};
 
 const VERSION: u8 = 1;
+/// A step takes at most one row, and writes back what it leaves of it.
+const ROW_BYTES: usize = 32 << 10;
 
 /// The rows of one source in one shard.
 #[derive(Clone)]
@@ -37,11 +39,14 @@ impl Backlog {
         (!rows.lengths(&self.prefix, None, 1).is_empty()).then_some(self)
     }
 
-    pub(super) fn put<'a>(&self, number: u64, changes: impl Iterator<Item = &'a Change>, writes: &mut Writes) {
-        let mut value = vec![VERSION];
-        changes.for_each(|change| put_change(&mut value, &change.row, change.value.as_ref()));
-        if value.len() > 1 {
-            writes.put(&[&self.prefix[..], &number.to_be_bytes()].concat(), &value);
+    pub(super) fn put<'a>(&self, changes: impl Iterator<Item = &'a Change>, writes: &mut Writes) {
+        let (mut changes, mut value) = (changes.peekable(), vec![VERSION]);
+        while let Some(change) = changes.next() {
+            put_change(&mut value, &change.row, change.value.as_ref());
+            if value.len() >= ROW_BYTES || changes.peek().is_none() {
+                writes.put(&[&self.prefix[..], &change.end.to_be_bytes()].concat(), &value);
+                value.truncate(1);
+            }
         }
     }
 

@@ -170,7 +170,7 @@ impl Division<'_> {
                 commit = Commit::default();
                 for (_, ShardPort { rows, .. }) in &self.parts {
                     let is_its = |change: &&Change| slot_of_row(&change.row).is_some_and(|it| rows.slots.contains(it));
-                    Backlog::of(rows, self.after, node).put(first, page.iter().filter(is_its), &mut commit.writes);
+                    Backlog::of(rows, self.after, node).put(page.iter().filter(is_its), &mut commit.writes);
                 }
                 self.env.commit(&self.port, commit).await?;
             }

@@ -27,40 +27,40 @@ const ROUNDS: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_m
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The pipelines whose shards are being split, or should be.
-fn due(view: &MetaView) -> impl Iterator<Item = &Versioned<PipelineRow>> {
-    view.extensions
-        .pipelines
-        .all()
-        .filter(|each| each.row.splitting_to.or_else(|| view.shards_due(&each.row)).is_some())
+pub(super) fn due(view: &MetaView) -> impl Iterator<Item = &Versioned<PipelineRow>> {
+    let is_due =
+        |row: &PipelineRow| row.needs_former_shards || row.splitting_to.or_else(|| view.shards_due(row)).is_some();
+    view.extensions.pipelines.all().filter(move |each| is_due(&each.row))
 }
 
-/// Does this peer's share of the splits, until it is dropped.
-pub(super) async fn work(runtime: Arc<Runtime>) {
+/// Does this peer's share of a launch's splits, until it is dropped.
+pub(super) async fn work(runtime: Arc<Runtime>, launch: u64) {
     let cluster = &runtime.env.cluster;
     let (mut views, mut backoff, mut changed) = (cluster.watch_view(), ROUNDS, Instant::now());
     loop {
         let view = views.borrow_and_update().clone();
-        let rounds = join_all(due(&view).map(|pipeline| round(&runtime, &view, pipeline))).await;
-        for error in rounds.iter().filter_map(|round| round.as_ref().err()) {
-            tracing::debug!(%error, "the split of a pipeline's shards is tried again");
+        let found = due(&view).enumerate().find(|(_, each)| each.row.launch == launch);
+        if let Some((place, pipeline)) = found {
+            match round(&runtime, &view, pipeline).await {
+                // Only the first pipeline's, or several would take turns.
+                Ok(Some(obstacle)) if place == 0 && changed.elapsed() >= REPORT_AFTER => {
+                    let why =
+                        format!("the shards of the pipeline {:?} cannot be split while {obstacle}", pipeline.row.name);
+                    drop(cluster.change(&|view| note_shard_obstacle(view, &why)).await);
+                }
+                Ok(_) => {}
+                Err(error) => tracing::debug!(pipeline = pipeline.row.name, %error, "a split of shards is tried again"),
+            }
         }
-        // Only the first, or two peers would take turns in reporting theirs.
-        if let Some(Ok(Some(obstacle))) = rounds.first().filter(|_| changed.elapsed() >= REPORT_AFTER) {
-            drop(cluster.change(&|view| note_shard_obstacle(view, obstacle)).await);
-        }
-        drop(view);
-        tokio::select! {
-            biased;
-            next = views.changed() => match next {
-                Ok(()) => (backoff, changed) = (ROUNDS, Instant::now()),
-                Err(_) => return,
-            },
-            () = clock::sleep(backoff.next_delay()), if !rounds.is_empty() => {}
+        match clock::timeout(backoff.next_delay(), views.changed()).await {
+            Ok(Ok(())) => (backoff, changed) = (ROUNDS, Instant::now()),
+            Ok(Err(_)) => return,
+            Err(_) => {}
         }
     }
 }
 
-/// Takes a pipeline's split as far as it goes now. Returns why it cannot begin.
+/// Takes a pipeline's split as far as it goes now. Returns what it waits for, if that may last.
 async fn round(runtime: &Runtime, view: &MetaView, pipeline: &Versioned<PipelineRow>) -> Result<Option<String>> {
     let (env, row) = (&runtime.env, &pipeline.row);
     let layout = Layout::new(row, view);
@@ -74,14 +74,15 @@ async fn round(runtime: &Runtime, view: &MetaView, pipeline: &Versioned<Pipeline
         return Ok(None);
     }
     let states = runtime.split_states(row, &layout.numbers).await?;
-    if let Some(count) = row.splitting_to {
+    let (count, has_forwarded) = (row.splitting_to.unwrap_or(layout.shards), states.iter().any(|it| it.has_forwarded));
+    if row.splitting_to.is_some() || row.needs_former_shards && !has_forwarded {
         if states.iter().all(|state| state.shards == count) {
-            env.cluster.change(&|view| end_shard_split(view, row.launch, count)).await?;
-            tracing::info!(pipeline = row.name, shards = count, "the shards of a pipeline have been split");
+            env.cluster.change(&|view| end_shard_split(view, row.launch, count, has_forwarded)).await?;
         }
     } else if let Some(obstacle) = states.into_iter().find_map(|state| state.obstacle) {
-        return Ok(Some(format!("the shards of the pipeline {:?} cannot be split while {obstacle}", row.name)));
+        return Ok(Some(obstacle));
     } else {
+        tracing::info!(pipeline = row.name, shards = view.shards_due(row), "splitting the shards of a pipeline");
         env.cluster.change(&|view| begin_shard_split(view, &row.name, pipeline.revision)).await?;
     }
     Ok(None)

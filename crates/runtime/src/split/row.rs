@@ -40,7 +40,8 @@ pub(crate) fn splitting() -> Error {
 
 /// Refuses a layout that is not the one of a shard's rows.
 pub(crate) fn check_fit(rows: &ShardRows, layout: &Layout) -> Result<()> {
-    if SplitRow::load(rows, layout)?.shards == layout.shards { Ok(()) } else { Err(splitting()) }
+    let row = SplitRow::load(rows, layout)?;
+    if row.shards == layout.shards && row.is_divided { Ok(()) } else { Err(splitting()) }
 }
 
 impl SplitRow {

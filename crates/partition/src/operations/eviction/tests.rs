@@ -49,8 +49,10 @@ fn of_a_few_entries_exactly_the_one_idle_for_longest_goes() {
     }
     uses.used(&row(1), 40, &rng);
     assert_eq!(uses.victim(50, &none_spared(), &rng), Some(row(2)));
+    uses.gone(&row(2));
     let spared = BTreeSet::from([row(3)]);
     assert_eq!(uses.victim(50, &spared, &rng), Some(row(1)));
+    uses.gone(&row(1));
     assert_eq!(uses.victim(50, &spared, &rng), None, "the written entry itself never goes");
     uses.gone(&row(3));
     assert!(uses.all.is_empty() && uses.positions.is_empty());
@@ -71,7 +73,10 @@ fn evicted(eviction: Eviction, use_well: impl Fn(&mut AccessStats, &XorShift)) -
     }
     use_well(&mut uses, &rng);
     let good: BTreeSet<Bytes> = (0..500).map(row).collect();
-    let gone: Vec<Bytes> = (0..250).map(|_| uses.victim(10_000, &none_spared(), &rng).expect("a victim")).collect();
+    let mut gone = BTreeSet::new();
+    for _ in 0..250 {
+        gone.insert(uses.victim(10_000, &gone, &rng).expect("a victim"));
+    }
     let of_good = gone.iter().filter(|row| good.contains(*row)).count();
     (of_good, gone.len() - of_good)
 }

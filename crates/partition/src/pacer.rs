@@ -11,6 +11,31 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+/// The longest wait for the clients of the last batch.
+const GATHER_FOR: Duration = Duration::from_millis(2);
+
+/// After a batch, the next one waits briefly until as many writes are queued as were in it and behind it.
+///
+/// Otherwise clients fall into two groups that take turns, and each entry carries half of them. A lone client never
+/// waits. This is used only while the peer lacks CPU time, where other work fills the wait.
+#[derive(Clone, Copy)]
+pub(crate) struct Gathering {
+    writes: usize,
+    until: Instant,
+}
+
+impl Gathering {
+    pub(crate) fn of(writes: usize) -> Self {
+        Gathering { writes, until: Instant::now() + GATHER_FOR }
+    }
+
+    /// How much longer a queue of this length waits.
+    pub(crate) fn wait(self, queued: usize) -> Option<Duration> {
+        let left = (queued < self.writes).then(|| self.until.saturating_duration_since(Instant::now()));
+        left.filter(|left| !left.is_zero())
+    }
+}
+
 struct Permits {
     window: ProposalWindow,
     /// The permits that exist, taken or not. Follows the window one at a time.
@@ -72,6 +97,10 @@ impl Pacer {
     pub(crate) fn led(self: &Arc<Self>) -> LeaderGuard {
         self.led.fetch_add(1, Relaxed);
         LeaderGuard(self.clone())
+    }
+
+    pub(crate) fn lacks_cpu(&self) -> bool {
+        self.flow.monitor.lacks_cpu()
     }
 
     pub(crate) fn note_slow_call(&self) {
@@ -139,6 +168,15 @@ mod tests {
 
     fn pacer(max_window: usize) -> Arc<Pacer> {
         Pacer::with_flow(Arc::default(), max_window, Duration::from_millis(20))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_gathering_ends_with_its_last_write_or_its_time() {
+        let gathering = Gathering::of(3);
+        assert_eq!([2, 3].map(|queued| gathering.wait(queued)), [Some(GATHER_FOR), None]);
+        assert_eq!(Gathering::of(1).wait(1), None);
+        clock::sleep(GATHER_FOR).await;
+        assert_eq!(gathering.wait(2), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use super::repartition::Repartition;
 use super::transactions::Transactions;
 use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, read_bypass};
 use crate::operations::overlay::View;
-use crate::pacer::{LeaderGuard, Pacer, Permit};
+use crate::pacer::{Gathering, LeaderGuard, Pacer, Permit};
 use crate::{Cancelled, ReplicaState, TaskRunner};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -205,6 +205,7 @@ impl Run {
     ) -> Ended {
         // Commands and pipelines take turns when both are waiting.
         let mut committed_last = false;
+        let mut gathering = None;
         loop {
             if !self.repartition.is_open() {
                 return Box::pin(self.drive_closed(jobs, backlog, leadership)).await;
@@ -221,7 +222,9 @@ impl Run {
             }
             let full = backlog.len() >= self.config.max_turn;
             let free = self.verdicts.len() < self.config.max_in_flight.max(1);
-            let ready = free && (full || self.should_start_turn(backlog)) && self.may_turn(backlog);
+            let gathers = self.gathers(&mut gathering, backlog);
+            let ready =
+                free && (full || gathers.is_none() && self.should_start_turn(backlog)) && self.may_turn(backlog);
             if self.may_bypass(free) && !ready {
                 let ahead = read_bypass::take(backlog);
                 if !ahead.is_empty() {
@@ -244,6 +247,7 @@ impl Run {
                     }
                 }
                 Some(verdict) = self.verdicts.next(), if !self.verdicts.is_empty() => {
+                    gathering = self.gather(backlog.len() + jobs.len());
                     if !self.settle(verdict) {
                         return Ended::ProposalFailed;
                     }
@@ -284,6 +288,7 @@ impl Run {
                         return ended;
                     }
                 }
+                () = sleep_until_due(gathers), if gathers.is_some() => {}
                 () = sleep_until_due(wake), if free => {
                     if let Err(ended) = self.turn(VecDeque::new(), backlog).await {
                         return ended;
@@ -326,6 +331,24 @@ impl Run {
         let in_flight_writes: usize = self.in_flight_batches.iter().map(|flight| flight.writes).sum();
         let is_worth = || backlog.len() >= in_flight_writes || backlog.iter().all(|job| job.request.op.is_read());
         !backlog.is_empty() && (self.permit.is_some() || is_worth())
+    }
+
+    /// Begins to wait for the clients of the batch that is about to be answered, and gives up the permit meanwhile.
+    fn gather(&mut self, queued: usize) -> Option<Gathering> {
+        let writes = self.in_flight_batches.front()?.writes;
+        // A wait would keep locks for longer.
+        if writes == 0 || !self.transactions.locks.is_empty() || !self.pacer.lacks_cpu() {
+            return None;
+        }
+        (self.permit, self.pending_permit) = (None, None);
+        Some(Gathering::of(writes + queued))
+    }
+
+    /// How much longer the queued writes wait for others.
+    fn gathers(&self, gathering: &mut Option<Gathering>, backlog: &VecDeque<BoxedJob>) -> Option<Duration> {
+        let wait = gathering.and_then(|it| it.wait(backlog.len())).filter(|_| self.transactions.locks.is_empty());
+        *gathering = gathering.filter(|_| wait.is_some());
+        wait.filter(|_| self.permit.is_none() && !backlog.iter().all(|job| job.request.op.is_read()))
     }
 
     /// Whether the queued commands can be executed now. Writes need a permit.

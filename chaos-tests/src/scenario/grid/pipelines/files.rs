@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// Of 1,000 publications, so many fail before they write, and as many after.
 const FAILURES: u32 = 15;
+/// In some folders, shard 0 can publish only in every third period of this length, so that its parts could overtake it.
+const OUTAGE_MS: u128 = 500;
 
 /// The folders of the pipeline's three sinks.
 #[derive(Clone)]
@@ -46,17 +48,19 @@ struct Content<T> {
     changed: Option<String>,
     /// The peer that has just written a new file.
     writer: Option<String>,
+    has_outages: bool,
     dice: Dice,
 }
 
 impl<T: Clone> Folder<T> {
     fn new(seed: u64, label: &str) -> Self {
-        let dice = Dice::new(seed, label);
+        let (dice, has_outages) = (Dice::new(seed, label), Dice::new(seed, "outages").per_mille(400));
         Folder(Arc::new(Mutex::new(Content {
             files: BTreeMap::new(),
             events: Vec::new(),
             changed: None,
             writer: None,
+            has_outages,
             dice,
         })))
     }
@@ -103,7 +107,10 @@ impl<T: Clone + PartialEq + Send + 'static> Sink<T> for ToFolder<T> {
 
     fn publish(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<()> {
         let content = &mut *self.folder.lock();
-        let mut may_fail = || match content.dice.per_mille(FAILURES) {
+        let now = crate::trace::now();
+        let is_out = content.has_outages && id.partition == 0 && !(now.as_millis() / OUTAGE_MS).is_multiple_of(3);
+        let is_out = is_out && now < super::QUIET_FROM;
+        let mut may_fail = || match is_out || content.dice.per_mille(FAILURES) {
             true => Err(Error::new(ErrorKind::Unavailable, "a planned failure of the sink")),
             false => Ok(()),
         };

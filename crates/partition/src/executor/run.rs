@@ -63,6 +63,10 @@ impl InFlightBatch {
     }
 }
 
+fn writes_in(jobs: &VecDeque<BoxedJob>) -> usize {
+    jobs.iter().filter(|job| !job.request.op.is_read()).count()
+}
+
 /// Why a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
@@ -247,7 +251,7 @@ impl Run {
                     }
                 }
                 Some(verdict) = self.verdicts.next(), if !self.verdicts.is_empty() => {
-                    gathering = self.gather(backlog.len() + jobs.len());
+                    gathering = self.gather(jobs, backlog);
                     if !self.settle(verdict) {
                         return Ended::ProposalFailed;
                     }
@@ -334,21 +338,27 @@ impl Run {
     }
 
     /// Begins to wait for the clients of the batch that is about to be answered, and gives up the permit meanwhile.
-    fn gather(&mut self, queued: usize) -> Option<Gathering> {
-        let writes = self.in_flight_batches.front()?.writes;
+    fn gather(&mut self, jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<BoxedJob>) -> Option<Gathering> {
+        let writes = self.in_flight_batches.front().filter(|_| self.in_flight_batches.len() == 1)?.writes;
         // A wait would keep locks for longer.
         if writes == 0 || !self.transactions.locks.is_empty() || !self.pacer.lacks_cpu() {
             return None;
         }
+        let room = self.config.max_turn.saturating_sub(backlog.len());
+        backlog.extend(std::iter::from_fn(|| jobs.try_recv().ok()).take(room));
+        if backlog.len() >= self.config.max_turn {
+            return None;
+        }
         (self.permit, self.pending_permit) = (None, None);
-        Some(Gathering::of(writes + queued))
+        Some(Gathering::of(writes + writes_in(backlog)))
     }
 
     /// How much longer the queued writes wait for others.
     fn gathers(&self, gathering: &mut Option<Gathering>, backlog: &VecDeque<BoxedJob>) -> Option<Duration> {
-        let wait = gathering.and_then(|it| it.wait(backlog.len())).filter(|_| self.transactions.locks.is_empty());
-        *gathering = gathering.filter(|_| wait.is_some());
-        wait.filter(|_| self.permit.is_none() && !backlog.iter().all(|job| job.request.op.is_read()))
+        let (begun, queued) = gathering.map(|it| (it, writes_in(backlog)))?;
+        let wait = begun.wait(queued).filter(|_| self.transactions.locks.is_empty());
+        *gathering = wait.map(|_| begun);
+        wait.filter(|_| self.permit.is_none() && queued > 0)
     }
 
     /// Whether the queued commands can be executed now. Writes need a permit.

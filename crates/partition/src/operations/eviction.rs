@@ -132,8 +132,8 @@ impl AccessStats {
 
     /// Picks a tracked victim that is not in `spared`. It stays tracked, since the write may yet be refused.
     pub(crate) fn victim(&self, now_ms: u64, spared: &BTreeSet<Bytes>, random: &dyn Random) -> Option<Bytes> {
-        // Examine a small set exhaustively: samples would repeat or hit spared entries.
-        let few = self.all.len() <= SAMPLES + spared.len();
+        // Examine a small set exhaustively: samples would repeat.
+        let few = self.all.len() <= 4 * SAMPLES;
         let draws = if few { self.all.len() } else { SAMPLES };
         let draw = |turn: usize| if few { turn } else { (random.next_u64() % self.all.len() as u64) as usize };
         let is_free = |one: &&Use| !spared.contains(&one.row);
@@ -142,7 +142,11 @@ impl AccessStats {
                 Eviction::Lfu => (one.count_at(now_ms), one.number),
                 Eviction::Lru | Eviction::None => (0, one.number),
             });
-        worst.or_else(|| self.all.iter().find(is_free)).map(|one| one.row.clone())
+        let any = || {
+            let (before, from) = self.all.split_at(draw(0));
+            from.iter().chain(before).find(is_free)
+        };
+        worst.or_else(any).map(|one| one.row.clone())
     }
 }
 

@@ -73,8 +73,8 @@ impl Runtime {
             progress.set("draining", 0, 0);
             self.drain(row).await;
         }
+        let mut frozen = self.freeze(row).await?;
         loop {
-            let frozen = self.freeze(row).await?;
             let saved = self.save_and_remove(target, folder, &frozen, progress).await;
             // A split of its shards has changed the revision, which lifts the fence.
             let has_split = |now: &Versioned<PipelineRow>| {
@@ -84,6 +84,22 @@ impl Runtime {
             if saved.is_ok() || !self.same_launch(&self.env.cluster.view(), row).is_ok_and(has_split) {
                 return saved;
             }
+            frozen = match self.freeze(row).await {
+                Ok(frozen) => frozen,
+                Err(error) => {
+                    let revision = self.same_launch(&self.env.cluster.view(), row)?.revision;
+                    self.resume_after_failed_stop(row, revision).await;
+                    return Err(error);
+                }
+            };
+        }
+    }
+
+    /// Gives a pipeline the state that it had. The new revision lifts the fence.
+    async fn resume_after_failed_stop(&self, row: &PipelineRow, revision: u64) {
+        let before = |state| Some(if state == PipelineState::Paused { row.state } else { state });
+        if let Err(error) = self.rewrite(row, Some(revision), before).await {
+            tracing::warn!(pipeline = row.name, %error, "a pipeline was not resumed after its stop had failed");
         }
     }
 
@@ -120,11 +136,7 @@ impl Runtime {
             // One that stays is deleted with the savepoint.
             drop(folder.with(move |store| store.delete(&claim)).await);
         } else {
-            // A new revision lifts the fence.
-            let before = |state| Some(if state == PipelineState::Paused { row.state } else { state });
-            if let Err(error) = self.rewrite(row, Some(frozen.revision), before).await {
-                tracing::warn!(pipeline = row.name, %error, "a pipeline was not resumed after its stop had failed");
-            }
+            self.resume_after_failed_stop(row, frozen.revision).await;
         }
         saved
     }

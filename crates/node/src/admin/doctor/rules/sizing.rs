@@ -51,10 +51,7 @@ pub fn outgrown(observations: &GridObservations) -> Vec<Finding> {
     let for_data = (largest.div_ceil(TARGET) as usize).saturating_mul(partitions);
     let suggested = for_data.max(PER_PEER * peers).div_ceil(partitions);
     let suggested = partitions * suggested.min(MAX_FACTOR as usize).min(MAX_PARTITIONS as usize / partitions);
-    let remedy = format!(
-        "run `keystead repartition {suggested}`, or `keystead repartition auto`; a running pipeline allows only a \
-         divisor of its shards"
-    );
+    let remedy = format!("run `keystead repartition {suggested}`, or `keystead repartition auto`");
     let mut findings = Vec::new();
     let most_led = partitions.div_ceil(peers);
     // While every peer holds every partition, a low count is a choice for speed.

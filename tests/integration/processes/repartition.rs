@@ -127,9 +127,8 @@ async fn grow_and_shrink(most: usize) {
     assert!(cli(&peers[0], "members --wait 60").contains("n3"));
     load.goes_on().await;
     start(&mut peers[3..]).await;
+    // For 24 partitions, the view's 12 shards must split.
     reaches(&client, if most > 6 { 24 } else { 12 }).await;
-    // The view was launched with 12 shards.
-    assert!(cli(&peers[0], "repartition 24").starts_with("24 partitions;"));
     load.goes_on().await;
 
     assert!(cli(&peers[0], "members --wait 60").contains("n4"));

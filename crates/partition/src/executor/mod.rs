@@ -8,6 +8,7 @@
 
 mod answers;
 pub mod backup;
+mod batching;
 pub(crate) mod cancelled;
 mod derived;
 mod direct;

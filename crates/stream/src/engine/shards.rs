@@ -1,8 +1,8 @@
 //! The numbers of a pipeline's shards, and where records go after those have split.
 //!
 //! When `n` shards split, shard `s` keeps its number and the first part of its slots. Its other parts get the numbers
-//! `s + n`, `s + 2n` and so on. So a number names one sender for good, and whatever is placed by a remainder of the
-//! count stays in a part of the shard that had it.
+//! `s + n`, `s + 2n` and so on. Sender ids are therefore stable, and anything assigned modulo the shard count stays
+//! within its original shard.
 
 use super::graph::Routing;
 use super::output::{partition_of, spread};

@@ -53,6 +53,14 @@ impl Run {
         }
     }
 
+    fn check_size(&self, writes: &[RowWrite]) -> Result<()> {
+        let (size, most) = (writes.iter().map(entry::encoded_len).sum::<usize>(), self.config.max_batch_bytes);
+        if size <= most {
+            return Ok(());
+        }
+        Err(Error::new(Code::TooLarge, format!("the command writes {size} bytes; a batch holds {most}")))
+    }
+
     /// Rejects writes that only grow the state when memory is exhausted. Writes that also delete are allowed.
     fn check_memory(&self, writes: &[RowWrite]) -> Result<()> {
         let memory = self.replica.memory();
@@ -92,7 +100,8 @@ impl Run {
         mut writes: Vec<RowWrite>,
         limited: &[MapDescriptor],
     ) -> Recorded {
-        let admitted = self.check_backlog(writes.iter().filter_map(|write| rows::map_of(&write.row)));
+        let maps = writes.iter().filter_map(|write| rows::map_of(&write.row));
+        let admitted = self.check_size(&writes).and_then(|()| self.check_backlog(maps));
         let victims = admitted.and_then(|()| self.victims_for(limited, &writes)).unwrap_or_else(|error| {
             body = Err(error);
             writes.clear();
@@ -102,12 +111,6 @@ impl Run {
         let repairable = |error: &Error| error.code.may_pass();
         let is_answer = !body.as_ref().is_err_and(repairable);
         let stamp = job.request.stamp.clone().filter(|_| is_answer && !job.request.op.is_read());
-        let size: usize = writes.iter().map(entry::encoded_len).sum();
-        if size > self.config.max_batch_bytes {
-            let what = format!("the command writes {size} bytes; a batch holds {}", self.config.max_batch_bytes);
-            body = Err(Error::new(Code::TooLarge, what));
-            writes.clear();
-        }
         let is_read = stamp.is_none() && writes.is_empty();
         let recorded = Recorded {
             accepted: body.is_ok(),

@@ -116,6 +116,10 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 impl Three {
     /// Replica 1 leads, and its run has begun.
     async fn start(config: ExecutorConfig) -> Self {
+        Self::start_with(config, Arc::new(Nothing), Arc::new(Nothing)).await
+    }
+
+    async fn start_with(config: ExecutorConfig, maps: Arc<dyn MapDirectory>, tasks: Arc<dyn TaskRunner>) -> Self {
         let (wire, memory) = (Arc::<Wire>::default(), Memory::new(Some(16 << 20)));
         let mut dirs = Vec::new();
         let mut first = None;
@@ -152,8 +156,8 @@ impl Three {
             confirmer: Arc::new(Confirmer::new(seen)),
             pacer: pacer.clone(),
             replica,
-            maps: Arc::new(Nothing),
-            tasks: Arc::new(Nothing),
+            maps,
+            tasks,
             cancelled: Arc::default(),
             clock: Arc::new(SystemClock),
             random: Arc::new(SystemRandom),
@@ -401,4 +405,5 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
 
 #[cfg(test)]
 mod reading;
+mod refusals;
 mod transactions;

@@ -72,3 +72,25 @@ async fn only_deletions_are_staged_when_memory_is_exhausted() {
     assert_eq!(stage(false).await.map_err(|error| error.code), Err(Code::MemoryFull));
     assert_eq!(stage(true).await, Ok(()));
 }
+
+/// A pipeline's commit that puts `value` at a key of slot 0.
+fn sink(key: &'static str, value: &str) -> Commit {
+    let write = MapWrite { slot: Slot(0), key: key.into(), value: Some(Value::utf8(value)) };
+    Commit { maps: vec![(map(), vec![write])], ..Commit::default() }
+}
+
+#[tokio::test]
+async fn commits_that_waited_for_a_lock_are_dropped_if_their_instance_has_gone() {
+    let three = Three::start(ExecutorConfig::default()).await;
+    let (port, time) = (three.executor.port().unwrap(), HybridTime::default());
+    let row = |key: &str| crate::rows::map_row(Slot(0), map().id, key.as_bytes());
+    let lock = Lock { claim: CLAIM, rows: vec![row("k")], maps: Named(vec![map()]), waits: false, fetches: None, time };
+    let token = call::<Granted>(&three, Message::Lock(lock)).await.unwrap().token;
+    assert!(timeout(Duration::from_millis(20), port.commit(sink("gone", "1"))).await.is_err());
+    let unlock =
+        call::<bool>(&three, Message::Finish(Finish { claim: CLAIM, slot: Slot(0), token, time, writes: vec![] }));
+    let (first, second, _) = futures::join!(port.commit(sink("k", "1")), port.commit(sink("k", "2")), unlock);
+    first.and(second).unwrap();
+    let value = |key| port.rows.get(&row(key)).unwrap().map(|row| StoredValue::decode(&row).unwrap().value);
+    assert_eq!((value("gone"), value("k")), (None, Some(Value::utf8("2"))));
+}

@@ -393,3 +393,14 @@ async fn a_watch_resumes_on_a_replica_that_it_never_read_from() {
         peer.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_sends_a_read_that_waits_for_a_revision_to_another_peer() {
+    let peer = Grid::builder().listen("127.0.0.1:0").memory().start().await.unwrap();
+    peer.wait_ready(TIMEOUT).await.unwrap();
+    let spec = MapSpec::new("rates", KeyCodec::Utf8, ValueCodec::Utf8).options(MapOptions::default().replicated());
+    client(&peer).await.create_map_as(&spec).await.unwrap();
+    peer.get_local("rates", "k", 0, TIMEOUT).await.unwrap();
+    let (read, ()) = tokio::join!(peer.get_local("rates", "k", u64::MAX, TIMEOUT), peer.node().shutdown());
+    assert_eq!(read.unwrap_err().code, Code::ShuttingDown);
+}

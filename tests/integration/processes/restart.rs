@@ -11,9 +11,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// The request deadline, the same as the Rust client's.
-const DEADLINE: Duration = Duration::from_secs(10);
-
 /// A plain generated gRPC client of one peer. It waits for the connection before each call, like gRPC's
 /// `wait_for_ready`, and does not retry the peer's errors.
 struct Simple {
@@ -23,12 +20,16 @@ struct Simple {
     worker: JoinHandle<()>,
 }
 
-/// Whether the request was never sent because the connection was missing or had just closed. Standard gRPC clients
-/// retry such requests transparently.
+/// Whether the request was never sent because the connection was missing or had just closed, or whether the peer's
+/// `GOAWAY` says that it was not read. Standard gRPC clients retry such requests transparently.
 fn was_not_sent(status: &tonic::Status) -> bool {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
-        if error.is::<tonic::ConnectError>() || error.downcast_ref().is_some_and(hyper::Error::is_canceled) {
+        let is_unread = |it: &h2::Error| it.is_go_away() && it.is_remote() && it.reason() == Some(h2::Reason::NO_ERROR);
+        if error.is::<tonic::ConnectError>()
+            || error.downcast_ref().is_some_and(hyper::Error::is_canceled)
+            || error.downcast_ref().is_some_and(is_unread)
+        {
             return true;
         }
         cause = error.source();
@@ -51,7 +52,8 @@ where
 }
 
 async fn ask(kv: &KvClient<Channel>, number: usize) -> Result<(), String> {
-    let until = Instant::now() + DEADLINE;
+    // It includes the peer's restart, which takes as long as the machine needs.
+    let until = Instant::now() + TIMEOUT;
     let options = |deadline_ms| Some(v1::RequestOptions { deadline_ms, ..v1::RequestOptions::default() });
     let get = |left| {
         let get = v1::GetRequest { options: options(left), map: MAP.to_owned(), key: key(number).into() };

@@ -35,6 +35,35 @@ async fn a_shutdown_waits_for_a_streamed_task_that_is_running() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_answers_a_plain_call_that_outlasts_the_grace_period() {
+    let latch = Latch::default();
+    let held = latch.clone();
+    let peer = keystead::Grid::builder().listen("127.0.0.1:0").partitions(1).memory();
+    let peer = peer.adjust(|settings| settings.executor.task_deadline = TIMEOUT);
+    let peer = peer.task("held", move |_: &mut keystead::compute::TaskContext<'_>, number: u64| {
+        held.wait();
+        Ok(number)
+    });
+    let peer = peer.start().await.unwrap();
+    peer.wait_ready(TIMEOUT).await.unwrap();
+    let mut tasks = v1::tasks_client::TasksClient::connect(format!("http://{}", peer.address())).await.unwrap();
+    let payload = Some(v1::Payload { codec: v1::ValueCodec::Json.into(), data: "7".into() });
+    let options = Some(v1::RequestOptions { deadline_ms: TIMEOUT.as_millis() as u32, ..Default::default() });
+    let submit = v1::SubmitRequest { name: "held".into(), key: "k".into(), payload, options, ..Default::default() };
+    let stop = async {
+        until("the task", async || latch.came() == 1).await;
+        let (stopping, grace) = (peer.node().stopping(), peer.node().settings.peer.grpc.shutdown_grace);
+        let release = async {
+            stopping.cancelled().await;
+            keystead::clock::sleep(grace + grace / 2).await;
+            latch.open();
+        };
+        tokio::join!(peer.shutdown(), release);
+    };
+    tokio::join!(tasks.submit(submit), stop).0.expect("an answer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broadcast_runs_once_on_each_partition() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_, mut peers) = start_three(dir.path(), &Latch::default()).await;

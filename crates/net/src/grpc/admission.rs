@@ -1,14 +1,16 @@
-//! Per-connection admission control. Records whether a request has arrived, adds the caller's [`Remote`] to each
-//! request, and rejects all calls with an error code on a connection that exceeds the connection limit or lacks TLS.
+//! Per-connection admission control. Records whether requests have arrived and were answered, adds the caller's
+//! [`Remote`] to each, and rejects all calls with an error code on a connection that exceeds the connection limit or
+//! lacks TLS.
 
 use crate::Remote;
-use futures::future::{Either, Ready, ready};
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
 use keystead_base::error::{Code, Error};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 use tonic::service::Routes;
@@ -23,19 +25,28 @@ pub(super) struct Admission {
     remote: Arc<Remote>,
     /// If set, the answer to every call.
     refusal: Option<Arc<Error>>,
-    admitted: Arc<AtomicBool>,
+    admitted: Arc<AtomicU64>,
     refused: Arc<Notify>,
+    /// Each call holds a receiver until its response begins.
+    unanswered: watch::Sender<()>,
 }
 
 impl Admission {
     pub(super) fn new(routes: Routes, remote: Remote, refusal: Option<Error>) -> Self {
         let (remote, refusal) = (Arc::new(remote), refusal.map(Arc::new));
-        Admission { routes, remote, refusal, admitted: Arc::default(), refused: Arc::default() }
+        let unanswered = watch::Sender::new(());
+        Admission { routes, remote, refusal, admitted: Arc::default(), refused: Arc::default(), unanswered }
     }
 
-    /// Whether any request was admitted.
-    pub(super) fn has_admitted(&self) -> bool {
+    /// The number of requests that were admitted.
+    pub(super) fn calls(&self) -> u64 {
         self.admitted.load(Ordering::Relaxed)
+    }
+
+    /// Waits until every call's response has begun, and returns their number. That of a stream begins at once.
+    pub(super) async fn answered(&self) -> u64 {
+        self.unanswered.closed().await;
+        self.calls()
     }
 
     /// Waits until a call has been refused.
@@ -53,7 +64,7 @@ where
 {
     type Response = HttpResponse;
     type Error = Infallible;
-    type Future = Either<<Routes as tower::Service<http::Request<B>>>::Future, Ready<Result<HttpResponse, Infallible>>>;
+    type Future = BoxFuture<'static, Result<HttpResponse, Infallible>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         tower::Service::<http::Request<B>>::poll_ready(&mut self.routes, context)
@@ -62,11 +73,12 @@ where
     fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
         if let Some(error) = &self.refusal {
             self.refused.notify_one();
-            return Either::Right(ready(Ok(refusal(error))));
+            return ready(Ok(refusal(error))).boxed();
         }
-        self.admitted.store(true, Ordering::Relaxed);
+        self.admitted.fetch_add(1, Ordering::Relaxed);
         request.extensions_mut().insert(Remote::clone(&self.remote));
-        Either::Left(self.routes.call(request))
+        let unanswered = self.unanswered.subscribe();
+        self.routes.call(request).inspect(move |_| drop(unanswered)).boxed()
     }
 }
 

@@ -7,16 +7,17 @@
 
 mod admission;
 mod channel;
+mod drain;
 mod gated;
 mod raw;
 mod server;
 
 pub use admission::CODE_METADATA;
 pub use channel::channel;
+pub use drain::Drain;
 pub use gated::GatedIo;
 pub use raw::RawService;
-pub use server::serve_with;
-pub use server::{Services, serve};
+pub use server::{Services, serve, serve_until_drained, serve_with};
 pub use tonic::service::Routes;
 
 use keystead_base::clock;

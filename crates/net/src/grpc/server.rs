@@ -3,7 +3,7 @@
 
 use super::admission::{Admission, over_limit};
 use super::raw::{RawService, recognized};
-use super::{GatedIo, GrpcConfig, NodeExecutor};
+use super::{Drain, GatedIo, GrpcConfig, NodeExecutor};
 use crate::{Acceptor, BoxIo, Listener, next_connection};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -50,23 +50,38 @@ pub async fn serve(
 
 /// As [`serve`], with the acceptor's TLS. A connection counts towards the limit during its handshake too.
 pub async fn serve_with(
-    mut listener: Box<dyn Listener>,
+    listener: Box<dyn Listener>,
     acceptor: Acceptor,
     services: impl Into<Services>,
     config: GrpcConfig,
     shutdown: impl Future<Output = ()> + Send,
 ) {
-    let Services { routes, raw } = services.into();
-    let services = Services { routes: routes.prepare(), raw };
-    let stopping = CancellationToken::new();
-    // Ends when every connection's clone of the sender is gone.
-    let (alive, mut all_ended) = mpsc::channel::<()>(1);
-    let limiter = ConnectionLimiter::new(&config);
-    let mut shutdown = std::pin::pin!(shutdown);
+    let drain = Drain::default();
+    let begin = async {
+        shutdown.await;
+        drain.begun.cancel();
+    };
+    futures::future::join(begin, serve_until_drained(listener, acceptor, services.into(), config, drain.clone())).await;
+}
+
+/// As [`serve_with`], for an owner that waits for the clients to leave.
+#[doc(hidden)]
+pub async fn serve_until_drained(
+    mut listener: Box<dyn Listener>,
+    acceptor: Acceptor,
+    services: Services,
+    config: GrpcConfig,
+    drain: Drain,
+) {
+    let ended = drain.ended.clone().drop_guard();
+    let services = Services { routes: services.routes.prepare(), raw: services.raw };
+    let (stopping, limiter) = (CancellationToken::new(), ConnectionLimiter::new(&config));
+    // Each ends when every connection's clone of its sender is gone.
+    let ((alive, mut all_ended), (client, mut clients_ended)) = (mpsc::channel::<()>(1), mpsc::channel::<()>(1));
     loop {
         let accepted = tokio::select! {
             biased;
-            () = &mut shutdown => break,
+            () = drain.begun.cancelled() => break,
             accepted = next_connection(&mut *listener, "grpc") => accepted,
         };
         let Some(slot) = limiter.slot() else {
@@ -74,16 +89,19 @@ pub async fn serve_with(
             continue;
         };
         let beyond = slot.is_reserved.then_some(config.max_connections);
-        let connection =
-            serve_connection(accepted, acceptor.clone(), services.clone(), beyond, config.clone(), stopping.clone());
+        // Its shutdown begins only when the listener is closed, so that its client cannot connect again.
+        let drain = (Drain { begun: stopping.clone(), ..drain.clone() }, client.clone());
+        let connection = serve_connection(accepted, acceptor.clone(), services.clone(), beyond, config.clone(), drain);
         let alive = alive.clone();
         clock::spawn(async move {
             connection.await;
             drop((slot, alive));
         });
     }
-    drop((alive, listener));
+    drop((alive, client, listener));
     stopping.cancel();
+    clients_ended.recv().await;
+    drop(ended);
     all_ended.recv().await;
 }
 
@@ -117,10 +135,10 @@ impl ConnectionLimiter {
 }
 
 /// Completes when the first request is overdue or a call has been refused.
-async fn idle_or_refused(admission: Admission, within: Duration) {
+async fn idle_or_refused(admission: &Admission, within: Duration) {
     let silent = async {
         clock::sleep(within).await;
-        if admission.has_admitted() {
+        if admission.calls() > 0 {
             std::future::pending::<()>().await;
         }
     };
@@ -131,14 +149,29 @@ async fn idle_or_refused(admission: Admission, within: Duration) {
     }
 }
 
-/// Serves a connection of any protocol. If `beyond` holds the exceeded limit, only a raw one is served.
+/// Completes when a closing connection has had no unanswered call for a grace period, or has used its overtime too.
+async fn out_of_time(admission: &Admission, grace: Duration, overtime: Duration) {
+    let quiet = async {
+        loop {
+            let calls = admission.answered().await;
+            clock::sleep(grace).await;
+            if admission.calls() == calls {
+                return;
+            }
+        }
+    };
+    let _ = clock::timeout(grace.saturating_add(overtime), quiet).await;
+}
+
+/// Serves a connection of any protocol. If `beyond` holds the exceeded limit, only a raw one is served. `client` is
+/// held for as long as it may be an HTTP/2 connection.
 async fn serve_connection(
     (io, from): (BoxIo, String),
     acceptor: Acceptor,
     services: Services,
     beyond: Option<usize>,
     config: GrpcConfig,
-    stopping: CancellationToken,
+    (drain, client): (Drain, mpsc::Sender<()>),
 ) {
     let first_call = if beyond.is_some() { config.first_call.min(FIRST_CALL_OVER_LIMIT) } else { config.first_call };
     let opening = async {
@@ -154,37 +187,32 @@ async fn serve_connection(
     };
     let recognized = tokio::select! {
         biased;
-        () = stopping.cancelled() => return,
+        () = drain.begun.cancelled() => return,
         recognized = clock::timeout(first_call, opening) => recognized,
     };
     match recognized {
         Ok(Ok((io, remote, Some(raw)))) => {
+            drop(client);
             let mut served = match acceptor.refuse_peer(&remote) {
                 Some(error) => raw.refuse(io, error),
                 None => raw.serve(io),
             };
             tokio::select! {
                 biased;
-                () = stopping.cancelled() => drop(clock::timeout(config.shutdown_grace, served).await),
+                () = drain.peers_may_go() => drop(clock::timeout(config.shutdown_grace, served).await),
                 () = &mut served => {}
             }
         }
         Ok(Ok((io, remote, None))) => {
             let refusal = acceptor.refuse_client(&remote).or_else(|| beyond.map(over_limit));
-            serve_http(io, Admission::new(services.routes, remote, refusal), first_call, config, stopping).await;
+            serve_http(io, Admission::new(services.routes, remote, refusal), first_call, config, &drain).await;
         }
         Ok(Err(error)) => tracing::trace!(%error, "a connection closed before its first request"),
         Err(clock::Elapsed) => tracing::trace!("closing a connection that sent no request"),
     }
 }
 
-async fn serve_http(
-    io: GatedIo,
-    admission: Admission,
-    first_call: Duration,
-    config: GrpcConfig,
-    stopping: CancellationToken,
-) {
+async fn serve_http(io: GatedIo, admission: Admission, first_call: Duration, config: GrpcConfig, drain: &Drain) {
     let mut builder = Builder::new(NodeExecutor).http2_only();
     builder
         .http2()
@@ -202,15 +230,19 @@ async fn serve_http(
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         biased;
-        () = stopping.cancelled() => None,
-        () = idle_or_refused(admission, first_call) => None,
+        () = drain.begun.cancelled() => None,
+        () = idle_or_refused(&admission, first_call) => None,
         ended = connection.as_mut() => Some(ended),
     };
     let ended = match ended {
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
-            clock::timeout(config.shutdown_grace, connection).await.unwrap_or(Ok(()))
+            tokio::select! {
+                biased;
+                ended = connection => ended,
+                () = out_of_time(&admission, config.shutdown_grace, drain.overtime) => Ok(()),
+            }
         }
     };
     if let Err(error) = ended {

@@ -200,3 +200,26 @@ async fn a_connection_that_asks_nothing_and_one_whose_client_is_dead_are_closed(
     at.entered.notified().await;
     assert!(is_closed(&mut io).await, "the client ignores pings");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_unanswered_calls_and_keeps_raw_connections_meanwhile() {
+    let network: Arc<dyn Network> = Arc::new(MemoryNetwork::default());
+    let (config, overtime) = (GrpcConfig { keepalive: None, ..Default::default() }, Duration::from_secs(10));
+    for (takes, answer) in [(overtime, Some(200)), (2 * overtime, None)] {
+        let router = axum::Router::new().route("/slow", axum::routing::get(move || clock::sleep(takes)));
+        let services = Services { routes: Routes::from(router), raw: Some(Arc::new(Echo)) };
+        let (listener, stop) = (network.listen("m:0").await.unwrap(), tokio_util::sync::CancellationToken::new());
+        let (address, drain) = (listener.local_addr(), Drain::new(&stop, overtime));
+        clock::spawn(serve_until_drained(listener, Default::default(), services, config.clone(), drain.clone()));
+        let mut raw = echo(&network, &address).await.unwrap();
+        let call = clock::spawn(get(channel(network.clone(), &address, &config).await.unwrap(), "/slow"));
+        clock::sleep(Duration::from_secs(1)).await;
+        stop.cancel();
+        drain.ended().await;
+        assert_eq!(call.await.unwrap(), answer);
+        if answer.is_some() {
+            raw.write_all(b"?").await.unwrap();
+            assert_eq!(raw.read_u8().await.unwrap(), b'?');
+        }
+    }
+}

@@ -181,6 +181,7 @@ impl Core {
             elections,
             pipelines,
             recovery,
+            drain: keystead_net::grpc::Drain::new(&stop, super::node::CALL_OVERTIME),
             stop,
             tables: Default::default(),
             repartitions: Arc::default(),

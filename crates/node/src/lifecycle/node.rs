@@ -50,6 +50,9 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for in-flight requests at shutdown.
 const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Further time for an unanswered gRPC call at shutdown: the default deadline. A plain client would not repeat it.
+pub(super) const CALL_OVERTIME: Duration = Duration::from_secs(10);
+
 /// How a peer terminated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
@@ -101,6 +104,7 @@ pub struct Node {
     pub(super) address: String,
     pub(crate) recovery: Recovery,
     pub stop: CancellationToken,
+    pub(super) drain: grpc::Drain,
     pub(super) ended: watch::Sender<Option<Ended>>,
     pub(super) tasks: Mutex<Vec<clock::JoinHandle<()>>>,
     pub(super) lock: Mutex<Option<Box<dyn DirLock>>>,
@@ -173,8 +177,8 @@ impl Node {
             redis: self.redis.clone(),
         };
         let services = grpc::Services { routes, raw: Some(self.transport.service(Arc::new(calls))) };
-        let (config, stop) = (self.settings.peer.grpc.clone(), self.stop.clone());
-        self.keep(clock::spawn(grpc::serve_with(listener, self.acceptor(), services, config, stop.cancelled_owned())));
+        let (config, drain) = (self.settings.peer.grpc.clone(), self.drain.clone());
+        self.keep(clock::spawn(grpc::serve_until_drained(listener, self.acceptor(), services, config, drain)));
     }
 
     /// Applies this peer's TLS mode to accepted connections.
@@ -227,7 +231,7 @@ impl Node {
             gossip.leave().await;
         }
         self.stop.cancel();
-        self.router.settled(IN_FLIGHT_TIMEOUT).await;
+        futures::future::join(self.drain.ended(), self.router.settled(IN_FLIGHT_TIMEOUT)).await;
         self.stop().await;
         self.ended.send_if_modified(|ended| ended.is_none().then(|| *ended = Some(Ended::Stopped)).is_some());
     }

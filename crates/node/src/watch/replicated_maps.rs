@@ -131,7 +131,15 @@ impl ReplicatedMaps {
         };
         let mut revision = copy.revision();
         let reached = revision.wait_for(|now| now.is_some_and(|now| now >= at_least));
-        if clock::timeout_at(until, reached).await.is_err() {
+        // A shutdown ends the watch that feeds the copy.
+        let waited = tokio::select! {
+            biased;
+            waited = clock::timeout_at(until, reached) => waited.map(drop),
+            () = self.watching.stop.cancelled() => {
+                return Err(Error::new(Code::ShuttingDown, "this peer is shutting down"));
+            }
+        };
+        if waited.is_err() {
             if let Some(trouble) = copy.trouble() {
                 return Err(Error::new(Code::ReplicatedFull, trouble).at(format!("map {map:?}")));
             }

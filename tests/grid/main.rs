@@ -13,6 +13,7 @@ mod join;
 mod log_limit;
 mod maps;
 mod memory;
+mod repartition;
 mod restore;
 mod three_peers;
 mod watch;

@@ -166,3 +166,58 @@ impl Copier {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use keystead_base::types::SlotRange;
+    use keystead_base::types::transaction::Step;
+    use std::sync::Mutex;
+
+    /// Has this many changed bytes in each round, and notes the brake before each.
+    struct Rounds {
+        bytes: Vec<usize>,
+        state: Arc<CopyState>,
+        brakes: Arc<Mutex<Vec<u128>>>,
+    }
+
+    impl Parent for Rounds {
+        fn scan(&self, _: Option<Bytes>) -> BoxFuture<'_, Result<(Vec<Row>, Option<Bytes>)>> {
+            async { Ok((Vec::new(), None)) }.boxed()
+        }
+
+        fn changes(&self, _: usize) -> Result<Vec<Row>> {
+            let mut brakes = self.brakes.lock().unwrap();
+            brakes.push(self.state.brake().as_millis());
+            let bytes = self.bytes.get(brakes.len() - 1).ok_or_else(|| Error::internal("no more rounds"))?;
+            Ok(vec![(Bytes::new(), Some(vec![0; *bytes].into()))])
+        }
+
+        fn for_child(&self, _: Part, _: &Row) -> Result<Option<Row>> {
+            Ok(None)
+        }
+    }
+
+    struct Takes;
+
+    impl Courier for Takes {
+        fn send(&self, _: PartitionId, _: Step, _: Duration) -> BoxFuture<'static, Result<Bytes>> {
+            async { Ok(crate::encode(&())) }.boxed()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_brake_tightens_while_the_copy_gains_nothing_and_is_released_once_it_has_caught_up() {
+        let (state, brakes) = (Arc::<CopyState>::default(), Arc::<Mutex<Vec<u128>>>::default());
+        let (behind, close) = (2 * CLOSE_BYTES, CLOSE_BYTES / 2);
+        let bytes = vec![0, behind, behind, behind, behind, close, 0, 0, 0];
+        let rows = Box::new(Rounds { bytes, state: state.clone(), brakes: brakes.clone() });
+        let part = |id| vec![Part { id: PartitionId(id), slots: SlotRange::ALL }];
+        let plan = Plan { change: 1, parents: part(0), children: part(1) };
+        let copier = Copier { rows, courier: Arc::new(Takes), plan, sender: (PartitionId(0), RunId(1)), state };
+        let (_seal, sealed) = oneshot::channel();
+        copier.run(sealed).await.unwrap_err();
+        assert_eq!(*brakes.lock().unwrap(), [0, 0, 0, 1, 2, 4, 4, 2, 1, 0]);
+    }
+}

@@ -62,32 +62,40 @@ pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) 
                 by_partition.entry(slots).or_default().push(rows);
             }
         }
-        let send = &send;
-        let in_order = |(slots, puts): (SlotRange, Vec<Vec<Numbered>>)| async move {
-            let mut open = Vec::from_iter(puts.into_iter().rev().map(|rows| (slots, rows)));
-            let mut begun = begun;
-            while let Some((slots, rows)) = open.pop() {
-                match send(Pushed::Put((slots.first, slots.last), begun, rows.clone())).await {
-                    Err(error) if error.code == Code::CrossSlot => {
-                        let parts = by_slots(&node.directory.view(), map, rows)?;
-                        if parts.contains_key(&slots) {
-                            return Err(error);
-                        }
-                        // A new partition does not know which rows another attempt has confirmed meanwhile.
-                        let again = send(Pushed::Begin(home)).await?;
-                        begun = if again[1] == begun[1] { again } else { return Err(error) };
-                        open.extend(parts);
-                    }
-                    sent => drop(sent?),
-                }
-            }
-            Ok(())
-        };
+        let divide = |rows| by_slots(&node.directory.view(), map, rows);
+        let in_order = |(slots, puts)| put_in_order(slots, puts, (home, begun), &send, &divide);
         stream::iter(by_partition).map(in_order).buffer_unordered(PARALLEL_REQUESTS).try_collect::<()>().await?;
         send(Pushed::Confirm(home, first, end)).await?
     };
     node.tables.pushed_rows.fetch_add(after - before, Relaxed);
     Ok([before, after])
+}
+
+/// Sends one partition's puts, and divides them again if it has been replaced.
+async fn put_in_order<F: Future<Output = Result<[u64; 2]>>>(
+    slots: SlotRange,
+    puts: Vec<Vec<Numbered>>,
+    (home, mut begun): (Slot, [u64; 2]),
+    send: &impl Fn(Pushed) -> F,
+    divide: &impl Fn(Vec<Numbered>) -> Result<BTreeMap<SlotRange, Vec<Numbered>>>,
+) -> Result<()> {
+    let mut open = Vec::from_iter(puts.into_iter().rev().map(|rows| (slots, rows)));
+    while let Some((slots, rows)) = open.pop() {
+        match send(Pushed::Put((slots.first, slots.last), begun, rows.clone())).await {
+            Err(error) if error.code == Code::CrossSlot => {
+                let parts = divide(rows)?;
+                if parts.contains_key(&slots) {
+                    return Err(error);
+                }
+                // A new partition does not know which rows another attempt has confirmed meanwhile.
+                let again = send(Pushed::Begin(home)).await?;
+                begun = if again[1] == begun[1] { again } else { return Err(error) };
+                open.extend(parts);
+            }
+            sent => drop(sent?),
+        }
+    }
+    Ok(())
 }
 
 /// Rows by the slots of their partitions, in order.
@@ -98,4 +106,36 @@ fn by_slots(view: &MetaView, map: &str, rows: Vec<Numbered>) -> Result<BTreeMap<
         parts.entry(slots).or_default().push(row);
     }
     Ok(parts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use keystead_base::error::Error;
+    use std::cell::RefCell;
+
+    /// What a child is told about the producer, if the parent refuses a put and the home then has this mark.
+    fn told_after_split(mark: [u64; 2]) -> Result<Vec<[u64; 2]>> {
+        let (told, child) = (RefCell::new(Vec::new()), SlotRange::new(0, 9));
+        let send = |pushed| {
+            std::future::ready(match pushed {
+                Pushed::Put((_, last), begun, _) if last == child.last => {
+                    told.borrow_mut().push(begun);
+                    Ok(begun)
+                }
+                Pushed::Begin(_) => Ok(mark),
+                _ => Err(Error::new(Code::CrossSlot, "split")),
+            })
+        };
+        let divide = |rows| Ok(BTreeMap::from([(child, rows)]));
+        put_in_order(SlotRange::ALL, vec![Vec::new()], (Slot(0), [0, 7]), &send, &divide).now_or_never().unwrap()?;
+        Ok(told.into_inner())
+    }
+
+    #[test]
+    fn a_new_partition_learns_which_rows_were_confirmed_meanwhile() {
+        assert_eq!(told_after_split([5, 7]), Ok(vec![[5, 7]]));
+        assert!(told_after_split([0, 8]).is_err(), "the producer was forgotten");
+    }
 }

@@ -244,7 +244,7 @@ async fn a_new_grid_follows_its_peers_unless_it_was_given_a_count() {
 }
 
 #[tokio::test]
-async fn a_restore_splits_the_empty_grid_first() {
+async fn a_restore_splits_the_empty_grid_first_and_notices_a_write_meanwhile() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (mut old, store) = (peers(1, dirs[0].path(), OPTIONS), dirs[0].path().join("backup"));
     let mut new = peers(1, dirs[1].path(), &["--memory-limit", "32MiB", "--backend", "memory"]);
@@ -260,7 +260,19 @@ async fn a_restore_splits_the_empty_grid_first() {
         client.put("m", key.to_string(), value.clone()).await.unwrap();
     }
     assert!(keystead(&[&old[0].address], &["backup", store.to_str().unwrap()]).status.success());
-    assert!(keystead(&[&new[0].address], &["restore", store.to_str().unwrap()]).status.success());
     let client = Client::connect(vec![new[0].address.clone()], Default::default()).await.unwrap();
+    client.create_map("early", KeyCodec::Utf8, ValueCodec::I64, 0).await.unwrap();
+    let (address, url) = (new[0].address.clone(), store.to_str().unwrap().to_owned());
+    let restore = move || keystead(&[&address], &["restore", &url]);
+    let first = std::thread::Builder::new().spawn(restore.clone()).unwrap();
+    until("the wanted count", async || client.partitioning().await.unwrap().wanted > 1).await;
+    client.increment("early", "k", 1).await.unwrap();
+    let was_during_split = !client.partitioning().await.unwrap().is_settled();
+    let first = first.join().unwrap();
+    if was_during_split || !first.status.success() {
+        assert!(String::from_utf8_lossy(&first.stderr).contains("not empty"), "{first:?}");
+        client.delete("early", "k").await.unwrap();
+        assert!(restore().status.success());
+    }
     assert_eq!(client.partitioning().await.unwrap().count, 6, "18 MiB, at up to 4 MiB each");
 }

@@ -17,7 +17,14 @@ impl ComputeService for FakePeer {
     async fn broadcast(&self, request: Broadcast) -> Result<mpsc::Receiver<PartitionAnswer>> {
         let (sender, receiver) = mpsc::channel(8);
         self.broadcasts.lock().expect("lock").push(request.clone());
+        let scripted = self.broadcast_answers.lock().expect("lock").pop_front();
         keystead_base::clock::spawn(async move {
+            if let Some(answers) = scripted {
+                for answer in answers {
+                    drop(sender.send(answer).await);
+                }
+                return;
+            }
             for id in 0..PARTITIONS {
                 let outcome = match id {
                     0 => Ok(request.payload.clone()),

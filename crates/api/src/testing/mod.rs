@@ -63,6 +63,8 @@ pub struct FakePeer {
     pub seen: Mutex<Vec<Request>>,
     /// Broadcasts in arrival order.
     pub broadcasts: Mutex<Vec<keystead_node::Broadcast>>,
+    /// The answers to the next broadcasts, if they are not the usual ones.
+    pub broadcast_answers: Mutex<VecDeque<Vec<keystead_node::PartitionAnswer>>>,
     /// Ids that were cancelled.
     pub cancelled: Mutex<Vec<u64>>,
     /// Job tasks.
@@ -90,6 +92,7 @@ impl FakePeer {
             at_once: AtomicUsize::new(0),
             seen: Mutex::default(),
             broadcasts: Mutex::default(),
+            broadcast_answers: Mutex::default(),
             cancelled: Mutex::default(),
             jobs: Mutex::default(),
         }

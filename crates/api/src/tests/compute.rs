@@ -4,9 +4,10 @@ use super::channel;
 use crate::testing::{FakePeer, World};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
-use keystead_base::error::Code;
-use keystead_base::types::{JobId, JobState, TaskPayload, ValueCodec};
+use keystead_base::error::{Code, Error};
+use keystead_base::types::{JobId, JobState, PartitionId, TaskPayload, ValueCodec};
 use keystead_client::{Client, ClientConfig, SubmitOptions};
+use keystead_node::PartitionAnswer;
 use keystead_wire::error_from_status;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -115,4 +116,18 @@ async fn the_client_broadcasts_scatters_and_runs_jobs() {
     assert!(matches!(ended.outcome, Some(Err(error)) if error.code == Code::TaskCancelled));
     assert_eq!(client.job(JobId(3)).await.expect_err("unknown").code, Code::NoSuchJob);
     assert_eq!(client.cancel(9).await.expect("cancels").told, 2);
+}
+
+#[tokio::test]
+async fn a_repeated_broadcast_counts_only_the_present_partitions() {
+    let peer = FakePeer::new(&World::new());
+    let (address, _stop) = peer.serve().await;
+    let client = Client::connect(vec![address], ClientConfig::default()).await.unwrap();
+    let payload = TaskPayload { codec: ValueCodec::Json, data: Bytes::from_static(b"7") };
+    let answer = |id, outcome| PartitionAnswer { partition: PartitionId(id), done: 1, of: 2, outcome, served: None };
+    let done = |id| answer(id, Ok(payload.clone()));
+    // The first two streams break off, and the partitions are replaced between them.
+    let attempts = [vec![answer(0, Err(Error::new(Code::NoLeader, "sealed")))], vec![done(2)], vec![done(2), done(3)]];
+    peer.broadcast_answers.lock().unwrap().extend(attempts);
+    assert_eq!(client.broadcast("mark", payload.clone(), SubmitOptions::default()).await, Ok(vec![done(2), done(3)]));
 }

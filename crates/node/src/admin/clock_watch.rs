@@ -49,9 +49,7 @@ impl ClockWatch {
         loop {
             tick.tick().await;
             let mut offsets = self.status.clock_offsets(&mut turn, SAMPLE).await;
-            // Only the median of all members may find a clock wrong, or right again.
-            let is_sample = self.status.directory.view().members.len() > SAMPLE + 1;
-            if is_sample && offsets.iter().chain([&self.offset_ms()]).any(|offset| offset.abs() >= REPORT_MS) {
+            if needs_all(self.status.directory.view().members.len(), &offsets, self.offset_ms()) {
                 offsets = self.status.clock_offsets(&mut turn, usize::MAX).await;
             }
             let offset = offset(offsets);
@@ -66,6 +64,11 @@ impl ClockWatch {
     }
 }
 
+/// Whether a sample is not enough. Only the median of all members may find a clock wrong, or right again.
+fn needs_all(members: usize, sample: &[i64], last_offset: i64) -> bool {
+    members > SAMPLE + 1 && sample.iter().chain([&last_offset]).any(|offset| offset.abs() >= REPORT_MS)
+}
+
 /// How far the local clock is ahead of the median of all clocks, given how far each other clock is ahead of the local
 /// one. With an even count, the median closer to the local clock is used.
 fn offset(mut others_ahead: Vec<i64>) -> i64 {
@@ -78,6 +81,14 @@ fn offset(mut others_ahead: Vec<i64>) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sample_decides_only_while_all_clocks_agree() {
+        assert!(!needs_all(30, &[5; SAMPLE], 0));
+        assert!(needs_all(30, &[20_000; SAMPLE], 0), "the sample may be the minority");
+        assert!(needs_all(30, &[5; SAMPLE], 20_000), "the sample may share this peer's error");
+        assert!(!needs_all(SAMPLE + 1, &[20_000; SAMPLE], 0), "all have been asked");
+    }
 
     #[test]
     fn the_median_ignores_a_minority_of_wrong_clocks() {

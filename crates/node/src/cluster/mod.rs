@@ -4,4 +4,6 @@ pub(crate) mod bootstrap;
 pub(crate) mod directory;
 pub(crate) mod identity;
 pub(crate) mod ports;
+#[cfg(test)]
+pub(crate) mod testing;
 pub(crate) mod wire;

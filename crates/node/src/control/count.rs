@@ -1,7 +1,9 @@
 //! Measures the demand on a grid's partitions, and decides when its automatic count follows.
 
 use crate::admin::status::Status;
+use crate::cluster::wire::StatusReport;
 use keystead_base::clock::Instant;
+use keystead_base::types::NodeId;
 use keystead_meta::MetaView;
 use keystead_meta::partitions::{self, Demand, Proposal, SATURATED_PERCENT};
 use std::collections::BTreeMap;
@@ -48,8 +50,21 @@ impl Chooser {
 
     /// The automatic count for this many peers and the present data and load.
     pub(crate) async fn propose(&mut self, status: &Status, view: &MetaView, peers: u32) -> Option<Proposal> {
+        let (reports, memory_limit) = (status.gather().await, status.hosting.parts.memory.limit());
+        let cores = || std::thread::available_parallelism().map_or(0, |cores| cores.get() as u32);
+        self.propose_for(reports, view, Demand { peers, memory_limit, ..Demand::default() }, cores)
+    }
+
+    /// Completes the demand from the peers' reports. `cores` are those of one peer.
+    fn propose_for(
+        &mut self,
+        reports: BTreeMap<NodeId, StatusReport>,
+        view: &MetaView,
+        demand: Demand,
+        cores: impl Fn() -> u32,
+    ) -> Option<Proposal> {
         let (mut sizes, mut busy_percent, mut is_saturated) = (BTreeMap::new(), 0, false);
-        for (node, report) in status.gather().await {
+        for (node, report) in reports {
             let led = report.groups.iter().filter(|it| it.leader == Some(node));
             for (id, replica) in
                 led.filter_map(|it| Some((it.group.partition().filter(|id| view.is_current(*id))?, it)))
@@ -60,14 +75,52 @@ impl Chooser {
             }
         }
         // Executors also count as busy while they wait for task threads, so more of them than cores gain nothing.
-        let has_cores =
-            || std::thread::available_parallelism().is_ok_and(|cores| wanted(view) < peers * cores.get() as u32);
-        let holds = is_saturated && !view.is_repartitioning() && has_cores();
+        let holds = is_saturated && !view.is_repartitioning() && wanted(view) < demand.peers * cores();
         let is_saturated = has_lasted(&mut self.saturated_since, holds, RAISE_AFTER);
-        let memory_limit = status.hosting.parts.memory.limit();
-        let demand = Demand { peers, bytes: sizes.values().sum(), memory_limit, busy_percent, is_saturated };
+        let demand = Demand { bytes: sizes.values().sum(), busy_percent, is_saturated, ..demand };
         // A partition without a leader reports no size.
         let is_complete = sizes.len() == view.partitions() as usize;
         partitions::propose(view, demand).filter(|proposal| is_complete || proposal.count > wanted(view))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::testing::repartitioned;
+    use crate::cluster::wire::GroupReport;
+    use keystead_base::clock;
+    use keystead_base::types::PartitionId;
+
+    /// The counts for a peer with one partition, whose executor is this busy in measurements half a minute apart.
+    async fn counts(busy: [u32; 5], lacks_cpu: bool, cores: u32) -> Vec<u32> {
+        let (view, mut chooser, mut counts) = (repartitioned(3, 1), Chooser::default(), Vec::new());
+        for busy_percent in busy.map(Some) {
+            let (group, leader) = (PartitionId(3).group(), Some(NodeId(1)));
+            let led = GroupReport {
+                group,
+                replica: 1,
+                leader,
+                term: 1,
+                applied: 1,
+                rows: 0,
+                bytes: 0,
+                parked: false,
+                busy_percent,
+            };
+            let reports = [(NodeId(1), StatusReport { groups: vec![led], lacks_cpu, ..StatusReport::default() })];
+            let demand = Demand { peers: 1, ..Demand::default() };
+            counts.push(chooser.propose_for(reports.into(), &view, demand, || cores).unwrap().count);
+            clock::sleep(RAISE_AFTER / 2).await;
+        }
+        counts
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn load_raises_the_count_only_if_it_lasts_and_cores_are_free() {
+        assert_eq!(counts([90; 5], false, 8).await, [1, 1, 3, 3, 3]);
+        assert_eq!(counts([90, 90, 10, 90, 90], false, 8).await, [1; 5]);
+        assert_eq!(counts([90; 5], true, 8).await, [1; 5]);
+        assert_eq!(counts([90; 5], false, 1).await, [1; 5]);
     }
 }

@@ -104,6 +104,29 @@ struct Collected {
 }
 
 impl Collected {
+    fn new(partitions: &[PartitionSlots], time: Duration) -> Self {
+        Collected {
+            of: partitions.len() as u32,
+            done: 0,
+            parts: Vec::new(),
+            bytes: 0,
+            failed: BTreeMap::new(),
+            to_retry: BTreeMap::new(),
+            slots: partitions.iter().copied().collect(),
+            later: Vec::new(),
+            maps_known_by: Instant::now() + MAP_WAIT,
+            leader_move_deadline: BTreeMap::new(),
+            leader_move_timeout: LEADER_MOVE_TIMEOUT.min(time / 2),
+        }
+    }
+
+    /// Counts every partition with unread slots as failed.
+    fn give_up(&mut self, view: &MetaView) {
+        // A merged partition may have answered for only one of its parents.
+        self.follow_changes(view);
+        self.failed.append(&mut self.to_retry);
+    }
+
     /// Replaces the retired partitions among those to retry by the ones that have their slots now.
     fn follow_changes(&mut self, view: &MetaView) {
         let retired = self.to_retry.keys().filter(|partition| view.is_retired(partition.group()));
@@ -143,19 +166,7 @@ async fn run(
     let expires = Instant::now() + time.saturating_sub(RESPONSE_RESERVE.min(time / 5));
     let unregistered_error = |error| node.directory.unregistered_error(error, &request.name, "");
     node.registry.check_scatter(&request.name).map_err(unregistered_error)?;
-    let mut collected = Collected {
-        of: partitions.len() as u32,
-        done: 0,
-        parts: Vec::new(),
-        bytes: 0,
-        failed: BTreeMap::new(),
-        to_retry: BTreeMap::new(),
-        slots: partitions.iter().copied().collect(),
-        later: Vec::new(),
-        maps_known_by: Instant::now() + MAP_WAIT,
-        leader_move_deadline: BTreeMap::new(),
-        leader_move_timeout: LEADER_MOVE_TIMEOUT.min(time / 2),
-    };
+    let mut collected = Collected::new(&partitions, time);
     let mut lost = losses(node, &partitions, expires);
     let mut wanted: Vec<PartitionId> = partitions.iter().map(|(partition, _)| *partition).collect();
     while !wanted.is_empty() && Instant::now() < expires {
@@ -173,9 +184,7 @@ async fn run(
         collected.follow_changes(&node.directory.view());
         wanted = collected.to_retry.keys().copied().collect();
     }
-    // A merged partition may have answered for only one of its parents.
-    collected.follow_changes(&node.directory.view());
-    collected.failed.append(&mut collected.to_retry);
+    collected.give_up(&node.directory.view());
     if !request.partial
         && let Some((partition, first)) = collected.failed.first_key_value()
     {
@@ -395,4 +404,22 @@ async fn write(node: &Node, result: ResultMap, expires: Instant) -> Result<()> {
         node.router.execute(request, 0).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::testing::repartitioned;
+
+    #[test]
+    fn a_merged_partition_that_has_answered_for_one_parent_is_missing_at_the_deadline() {
+        let (view, merged) = (repartitioned(2, 1), PartitionId(2));
+        let parents = [0, 1].map(PartitionId).map(|id| (id, view.range_of(id).unwrap().slots()));
+        let mut collected = Collected::new(&parents, Duration::ZERO);
+        collected.to_retry.extend(parents.map(|(id, _)| (id, Error::new(Code::NotLeader, "retired"))));
+        collected.follow_changes(&view);
+        assert!(collected.to_retry.remove(&merged).is_some());
+        collected.give_up(&view);
+        assert_eq!(Vec::from_iter(collected.failed.into_keys()), [merged]);
+    }
 }

@@ -136,16 +136,20 @@ impl Runtime {
     ) -> Result<()> {
         let Token { node, next, .. } = self.token(row, sink, Some(token))?;
         let read = (0..).zip(next).filter_map(|(shard, next)| Some((shard, next.filter(|next| *next > 0)?)));
-        let (mut left, shards) = (Vec::from_iter(read), self.shards_of(row));
+        let requests = read.map(|(shard, next)| (shard, Request::Acknowledge { node, next })).collect();
         // Ancestors first, or after an error a new subscriber could get a key's older outputs without the newer ones.
-        for count in shards.former().iter().copied().chain([u32::MAX]) {
-            let born = left.extract_if(.., |(shard, _)| *shard < count);
-            let requests = Vec::from_iter(born.map(|(shard, next)| (shard, Request::Acknowledge { node, next })));
+        for requests in by_generation(&self.shards_of(row), requests) {
             let (_, answers) = self.ask_across_splits(row, &|_| requests.clone(), until).await;
             answers.into_iter().try_for_each(|answer| answer.map(drop))?;
         }
         Ok(())
     }
+}
+
+/// Groups items by the split that created their shard, oldest first.
+fn by_generation<T>(shards: &Shards, mut items: Vec<(u32, T)>) -> Vec<Vec<(u32, T)>> {
+    let counts = shards.former().iter().copied().chain([u32::MAX]);
+    counts.map(|count| items.extract_if(.., |(shard, _)| *shard < count).collect()).collect()
 }
 
 /// Whether a shard's ancestors may have unread outputs for its keys. `past` are the shards that have none.
@@ -258,5 +262,13 @@ mod tests {
         assert_eq!(after_split.restore(&token.encode(), &[3]), Some(()));
         assert_eq!(after_split.next, [&token.next[..], &[None; 3]].concat());
         assert_eq!(restored(300, 2, 3), Some(token));
+    }
+
+    #[test]
+    fn a_shard_is_acknowledged_in_a_later_round_than_its_parent() {
+        let shards = Shards::new(&[2, 6], 12);
+        let rounds = by_generation(&shards, (0..12).map(|shard| (shard, ())).collect());
+        let round_of = |shard| rounds.iter().position(|round| round.contains(&(shard, ()))).unwrap();
+        assert!((2..12).all(|shard| round_of(shards.parent(shard).unwrap()) < round_of(shard)), "{rounds:?}");
     }
 }

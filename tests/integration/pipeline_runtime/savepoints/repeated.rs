@@ -5,6 +5,7 @@ use crate::pipeline_runtime::peers::Peers;
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
 use grid_proto::keystead::v1::{Backup, BackupAction, BackupRequest, CreateSavepointRequest, Savepoint};
 use keystead::client::RunningPipeline;
+use keystead::meta::partitions::begin_shard_split;
 use keystead::stream::store::{MemoryStores, Moment, Stores};
 use keystead::stream::*;
 use keystead::types::{KeyCodec, MapSpec, Value, ValueCodec};
@@ -104,6 +105,27 @@ async fn a_complete_savepoint_is_not_replaced_by_a_second_coordinator() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_coordinators_of_a_stop_agree_on_its_savepoint() {
     both_peers_report_the_stored_savepoint(Moment::AfterWrite, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_begins_again_when_the_shards_split_under_it() {
+    let (mut delay, stores) = Delay::new(Moment::BeforeWrite, "_metadata");
+    let (peers, _) = start(&stores).await;
+    let (stopped, ()) = tokio::join!(save(&peers, 0, true), async {
+        delay.reached().await;
+        peers.client().await.set_partitions(32).await.unwrap();
+        // As a coordinator does that has found no obstacle just before the stop's fence.
+        let meta = &peers.grid(0).node().meta_store;
+        meta.catch_up().await.unwrap();
+        let begun = meta.change(|view| {
+            let changes = begin_shard_split(view, "keys", view.extensions.pipelines.get("keys").unwrap().revision)?;
+            Ok((changes.len(), changes))
+        });
+        assert_eq!(begun.await, Ok(1));
+        drop(delay);
+    });
+    assert_eq!(stored(&peers, &stopped.unwrap()).await.sources["keys"], 1);
+    assert!(peers.client().await.pipelines().list().await.unwrap().is_empty());
 }
 
 /// The first peer is delayed at its metadata. The pipeline is resumed and takes an event, and the second peer stops it.

@@ -181,7 +181,10 @@ async fn a_paused_follower_keeps_every_change_and_holds_up_only_a_second_split()
         }
     };
     count_up(2).await;
-    report_until(&pipeline, "the first changes", |report| stage(report, "first").events_in == KEYS).await;
+    // Records that are paused between two stages would hold up even the first split.
+    let has_taken =
+        |report: &_| [("first", KEYS), ("out:in", 2 * KEYS)].iter().all(|it| stage(report, it.0).events_in == it.1);
+    report_until(&pipeline, "the first changes", has_taken).await;
     pipeline.pause().await.unwrap();
     count_up(15).await;
     split_to(&client, 4).await;

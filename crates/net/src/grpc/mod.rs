@@ -47,7 +47,7 @@ pub struct GrpcConfig {
     pub keepalive: Option<Duration>,
     /// How long a connection attempt may take. Default 1 s.
     pub connect_timeout: Duration,
-    /// Grace period for in-flight requests at shutdown. Default 2 s.
+    /// Grace period for in-flight requests at shutdown. Default 2 s. A peer waits up to 10 s longer for a unary call.
     pub shutdown_grace: Duration,
 }
 

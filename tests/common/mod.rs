@@ -2,6 +2,7 @@
 #![allow(dead_code, missing_docs, clippy::disallowed_methods)]
 
 pub mod load;
+pub mod metadata;
 pub mod process;
 
 use keystead::Grid;

@@ -1,13 +1,12 @@
 //! What a peer does around a split or a merge, at moments that load alone rarely produces.
 
+use crate::common::metadata::{change_pipeline, retire_unsealed};
 use crate::common::{TIMEOUT, until};
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead::compute::JobContext;
-use keystead::meta::partitions::{Range, TableRow};
-use keystead::meta::{Row, RowChange};
 use keystead::node::GridService;
-use keystead::stream::Subscription;
-use keystead::types::{Condition, JobState, PartitionId, TaskPayload, ValueCodec};
+use keystead::stream::{Pipeline, Subscription};
+use keystead::types::{JobState, PartitionId, TaskPayload, ValueCodec};
 use keystead::{Client, Grid, GridBuilder, TaskError};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -21,24 +20,6 @@ async fn start(builder: GridBuilder, partitions: u32) -> (Grid, Client) {
 
 fn null() -> TaskPayload {
     TaskPayload { codec: ValueCodec::Json, data: "null".into() }
-}
-
-/// Replaces the only partition by partition 1 in the metadata alone: the first is not sealed, and the second never runs.
-async fn retire_unsealed(grid: &Grid) {
-    let table = TableRow {
-        generation: 1,
-        ranges: vec![Range { id: PartitionId(1), index: 0, count: 1 }],
-        next_id: 2,
-        wanted: 1,
-        is_automatic: false,
-        reason: String::new(),
-        failure: None,
-        pending: Vec::new(),
-        committed: Vec::new(),
-        extra: Default::default(),
-    };
-    let row = RowChange { key: "partitions".into(), condition: Condition::Absent, value: table.encode().ok() };
-    grid.node().meta_store.write(vec![row]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +50,7 @@ async fn a_job_stops_when_its_leader_learns_of_a_change_whose_seal_it_has_missed
     let (grid, client) = start(Grid::builder().job("wait", wait), 1).await;
     client.start_job("wait", "k", null(), 2 * TIMEOUT).await.unwrap();
     until("the job's start", async || steps.load(SeqCst) == 1).await;
-    retire_unsealed(&grid).await;
+    retire_unsealed(&grid, PartitionId(1)).await;
     until("the job's end", async || steps.load(SeqCst) == 2).await;
 }
 
@@ -78,8 +59,27 @@ async fn a_report_names_missing_partitions_and_not_their_shards() {
     let builder = Grid::builder().pipeline("keys", |p, (): ()| p.push::<u64>("keys").sink("out", Subscription::new()));
     let (grid, client) = start(builder, 1).await;
     let pipeline = client.pipelines().launch("keys", &()).await.unwrap();
-    retire_unsealed(&grid).await;
+    retire_unsealed(&grid, PartitionId(1)).await;
     assert_eq!(pipeline.show().await.unwrap().missing_partitions, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_from_before_a_split_of_shards_do_not_allow_the_next() {
+    let define = |p: &Pipeline, (): ()| p.push::<u64>("keys").sink("out", Subscription::new());
+    let (grid, client) = start(Grid::builder().pipeline("behind", define).pipeline("other", define), 1).await;
+    client.set_partitions(2).await.unwrap();
+    for name in ["behind", "other"] {
+        client.pipelines().launch(name, &()).await.unwrap();
+    }
+    // A deposed leader sees this: the split has ended, and its own rows have not been divided.
+    change_pipeline(&grid, "behind", |row| (row.shards, row.former_shards) = (Some(24), vec![12])).await;
+    client.set_partitions(16).await.unwrap();
+    let shards = |name| {
+        let view = grid.node().directory.view();
+        view.extensions.pipelines.get(name).map(|it| (it.row.shards, it.row.splitting_to)).unwrap()
+    };
+    until("the other pipeline's split", async || shards("other") == (Some(48), None)).await;
+    assert_eq!(shards("behind"), (Some(24), None));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -28,6 +28,7 @@ mod steps;
 mod trio;
 mod whole_peers;
 mod wire;
+mod write_skew;
 
 use crate::runner::Scenario;
 use steps::{ScriptResult, ends_with, fresh, let_commit, overtaken, put_alone};
@@ -95,8 +96,11 @@ pub fn findings() -> Vec<Finding> {
         finding("forward-fails", "E, rule: a failed forward wakes the group", parked::forward_fails),
         finding("sealed-parent-reads", "R, rule: a sealed parent serves no read", splits::sealed_parent_reads),
         finding("stale-leader-of-a-parent", "R, rule: only a decision lifts a seal", splits::stale_leader),
+        finding("sealed-parent-is-lost", "R, rule: no commit without the last piece", splits::sealed_parent_is_lost),
         finding("copier-dies", "R, rule: one run copies", splits::copier_dies),
+        finding("retry-in-a-child", "R, rule: a child knows its parents' sessions", splits::retry_in_a_child),
         finding("late-piece", "R, rule: a piece is written once", splits::late_piece),
+        finding("write-skew", "rule: the check of a scan waits for locks", write_skew::scenario),
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
     ]
 }

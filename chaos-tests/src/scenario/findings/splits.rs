@@ -1,22 +1,26 @@
-//! On complete peers: one partition splits while a peer keeps its old metadata, the parent's leader dies, or
-//! a piece of the copy arrives twice.
+//! On complete peers: one partition splits while a peer keeps its old metadata, the parent's leader dies or is
+//! cut off, or a write or a piece of the copy arrives twice.
 //!
-//! Must hold: a read returns the last acknowledged write, or an error. A schedule that needs the parent and the meta
-//! group to have different leaders does nothing in the seeds in which they have the same.
+//! Must hold: a read returns the last acknowledged write, or an error, and a write runs once. A schedule that needs the
+//! parent and the meta group to have different leaders does nothing in the seeds in which they have the same.
 
+use super::ask::{increment, stamp};
 use super::peers::{MAP, NAMES, Peers, direct};
 use super::steps::ScriptResult;
 use crate::checks::Violation;
 use crate::nemesis::{Death, Fault};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use keystead::client::Client;
 use keystead::clock::{sleep, timeout};
 use keystead::error::Error;
-use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead::node::GridService;
+use keystead::types::{KeyCodec, PartitionId, Value, ValueCodec};
 use keystead_base::planted::{freeze_views, repeat_steps};
+use std::cell::Cell;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(1);
+const SEAL_ROW: &[u8] = &[0xFF, 0xFF, 25, 1];
 
 fn text(error: Error) -> String {
     error.to_string()
@@ -44,7 +48,7 @@ async fn check(client: &Client, keys: &[String], expected: Option<i64>) -> Scrip
 }
 
 /// Gives every key the value 1. Returns a client of the meta group's leader, that peer, and the partition's leader.
-async fn prepare(peers: &Peers) -> Result<(Client, usize, usize), String> {
+pub(super) async fn prepare(peers: &Peers) -> Result<(Client, usize, usize), String> {
     let leader = peers.leader(&peers.connect(&[0, 1, 2]).await).await?;
     let meta = peers.meta_leader().ok_or("the meta group has no leader")?;
     let client = peers.connect(&[meta]).await;
@@ -56,7 +60,7 @@ async fn prepare(peers: &Peers) -> Result<(Client, usize, usize), String> {
     Ok((client, meta, leader))
 }
 
-async fn settled(client: &Client) {
+pub(super) async fn settled(client: &Client) {
     while !client.partitioning().await.is_ok_and(|state| state.is_settled()) {
         sleep(20 * POLL).await;
     }
@@ -128,6 +132,56 @@ pub(super) fn copier_dies(seed: u64) -> Vec<Violation> {
         peers.strike(Fault::Crash(leader, Death::Kill), Duration::from_secs(2));
         settled(&client).await;
         check(&client, &deleted, None).await
+    })
+}
+
+/// The parent's leader is cut off when it has applied its seal, so the children never get its last writes.
+pub(super) fn sealed_parent_is_lost(seed: u64) -> Vec<Violation> {
+    direct(seed, async |peers| {
+        let (client, meta, leader) = prepare(&peers).await?;
+        let Some(node) = peers.node(leader).filter(|_| leader != meta) else { return Ok(()) };
+        let is_cut = Cell::new(false);
+        let increment = async |key: &str, last: i64| match client.increment(MAP, key, 1).await.map(|it| it.value) {
+            Ok(next) if next <= last => Err(format!("{key} was incremented to {last}, and then to {next}")),
+            next => Ok(next.unwrap_or(last)),
+        };
+        let count = async |key: String| {
+            let mut last = 1;
+            while !is_cut.get() {
+                last = increment(&key, last).await?;
+            }
+            settled(&client).await;
+            increment(&key, last).await
+        };
+        let cut = async {
+            client.set_partitions(3).await.map_err(text)?;
+            let rows = || node.replica_rows(PartitionId(0).group()).map(|(.., rows)| rows);
+            while !rows().ok_or("the parent was to be seen sealed")?.iter().any(|(row, _)| row == SEAL_ROW) {
+                sleep(POLL).await;
+            }
+            peers.cut(leader, true);
+            is_cut.set(true);
+            sleep(Duration::from_secs(3)).await;
+            peers.cut(leader, false);
+            Ok(())
+        };
+        futures::try_join!(try_join_all(keys().take(8).map(count)), cut).map(drop)
+    })
+}
+
+/// The parent has run some increments. They are repeated after a split, and again after a merge.
+pub(super) fn retry_in_a_child(seed: u64) -> Vec<Violation> {
+    direct(seed, async |peers| {
+        let (client, _, leader) = prepare(&peers).await?;
+        let node = peers.node(leader).ok_or("the leader does not run")?;
+        let requests = Vec::from_iter(keys().zip(1..).map(|(key, number)| increment(&key, stamp(number))));
+        for count in [1, 3, 1] {
+            client.set_partitions(count).await.map_err(text)?;
+            settled(&client).await;
+            try_join_all(requests.iter().map(|request| node.execute(request.clone(), 0))).await.map_err(text)?;
+            check(&client, &Vec::from_iter(keys()), Some(2)).await?;
+        }
+        Ok(())
     })
 }
 

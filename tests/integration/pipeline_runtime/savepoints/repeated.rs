@@ -1,14 +1,15 @@
 //! Two peers that work on the same savepoint, checkpoint or backup, because the first was thought dead.
 
+use crate::common::metadata::{change_pipeline, retire_unsealed};
 use crate::common::{TIMEOUT, until};
-use crate::pipeline_runtime::peers::Peers;
+use crate::pipeline_runtime::peers::{PARTITIONS, Peers};
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
 use grid_proto::keystead::v1::{Backup, BackupAction, BackupRequest, CreateSavepointRequest, Savepoint};
 use keystead::client::RunningPipeline;
 use keystead::meta::partitions::begin_shard_split;
 use keystead::stream::store::{MemoryStores, Moment, Stores};
 use keystead::stream::*;
-use keystead::types::{KeyCodec, MapSpec, Value, ValueCodec};
+use keystead::types::{KeyCodec, MapSpec, PartitionId, Value, ValueCodec};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use tonic::transport::Channel;
@@ -126,6 +127,23 @@ async fn a_stop_begins_again_when_the_shards_split_under_it() {
     });
     assert_eq!(stored(&peers, &stopped.unwrap()).await.sources["keys"], 1);
     assert!(peers.client().await.pipelines().list().await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: waits until the stop gives up"]
+async fn a_stop_that_fails_because_a_split_never_ends_resumes_the_pipeline() {
+    let (mut delay, stores) = Delay::new(Moment::BeforeWrite, "_metadata");
+    let (peers, _) = start(&stores).await;
+    let (stopped, ()) = tokio::join!(save(&peers, 0, true), async {
+        delay.reached().await;
+        // No peer leads the new partition, so none divides the shards.
+        retire_unsealed(peers.grid(0), PartitionId(PARTITIONS)).await;
+        change_pipeline(peers.grid(0), "keys", |row| row.splitting_to = Some(4 * PARTITIONS)).await;
+        drop(delay);
+    });
+    assert!(stopped.unwrap_err().contains("being split"));
+    let view = peers.grid(0).node().directory.view();
+    assert_eq!(view.extensions.pipelines.get("keys").unwrap().row.state, PipelineState::Running);
 }
 
 /// The first peer is delayed at its metadata. The pipeline is resumed and takes an event, and the second peer stops it.

@@ -1,17 +1,17 @@
 //! Checks that acknowledged writes survive a power loss with every real backend.
 //!
 //! A peer runs in a child process on a loop-mounted ext4 image. It is killed at an arbitrary moment or at a failpoint
-//! inside a checkpoint. A copy of the image then holds only the data that reached the device, and the next run starts
-//! from that copy. Needs root; run with
+//! inside a checkpoint, a split or a merge. A copy of the image then holds only the data that reached the device, and the
+//! next run starts from that copy. Needs root; run with
 //! `cargo test --features fjall,failpoints --test alone -- --ignored power_loss`.
 
 // The test drives real processes in real time.
 #![allow(clippy::disallowed_methods, clippy::expect_used)]
 
-use keystead::Grid;
 use keystead::config::NodeConfig;
 use keystead::node::NodeSettings;
 use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead::{Client, Grid};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -31,6 +31,13 @@ const MEMORY_LIMIT: u64 = 16 << 20;
 const ARBITRARY_CUTS: usize = 5;
 /// Timeout of the child process, so that the test cannot hang.
 const LIFETIME: Duration = Duration::from_secs(120);
+const STEPS_OF_A_CHANGE: [&str; 5] = [
+    "repartition-piece",
+    "repartition-before-seal",
+    "repartition-after-seal",
+    "repartition-before-commit",
+    "repartition-after-commit",
+];
 
 fn value(key: u64, version: u64) -> String {
     let mut text = format!("{version:020}");
@@ -41,6 +48,26 @@ fn value(key: u64, version: u64) -> String {
         text.push_str(&format!("{state:016x}").repeat(4));
     }
     text
+}
+
+async fn settled(client: &Client) {
+    while !client.partitioning().await.expect("answers").is_settled() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Arms the failpoint that the parent process has chosen, and starts the change of partitions that reaches it.
+#[cfg(feature = "failpoints")]
+async fn provoke(client: &Client) {
+    let Ok(point) = std::env::var(format!("{CHILD}_AT")) else { return };
+    let count = std::env::var(format!("{CHILD}_PARTITIONS")).ok().map(|count| count.parse().expect("a number"));
+    // Of a change's steps, only the pieces repeat.
+    let is_repeated = count.is_none() || point == STEPS_OF_A_CHANGE[0];
+    keystead::failpoint::arm(&point, if is_repeated { "2*off->return(crash)" } else { "return(crash)" })
+        .expect("armed");
+    if let Some(count) = count {
+        client.set_partitions(count).await.expect("begins");
+    }
 }
 
 /// One run of the peer: prints the recovered entries, then writes until it is killed, printing each acknowledgement.
@@ -70,6 +97,8 @@ async fn live(task: &str) {
     if life == 0 {
         client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     }
+    // A change that was cut short ends first, so that its result is checked.
+    settled(&client).await;
     for key in 0..KEYS {
         let Some(entry) = client.get("m", key.to_string()).await.expect("reads") else { continue };
         let version = String::from_utf8_lossy(&entry.value.data[..20]).parse().expect("a version");
@@ -87,9 +116,7 @@ async fn live(task: &str) {
         }
     };
     #[cfg(feature = "failpoints")]
-    if let Ok(point) = std::env::var(format!("{CHILD}_AT")) {
-        keystead::failpoint::arm(&point, "2*off->return(crash)").expect("armed");
-    }
+    provoke(&client).await;
     futures::future::join_all((0..WRITERS).map(write)).await;
 }
 
@@ -163,14 +190,19 @@ impl Drop for Image {
 enum Cut {
     AfterWrites(u64),
     At(&'static str),
+    /// At a step of the change to this many partitions.
+    InChange(&'static str, u32),
 }
 
 /// Runs the peer once, checks the recovered entries against `acknowledged`, and adds the newly acknowledged writes.
 fn one_life(task: &str, cut: Cut, acknowledged: &mut BTreeMap<u64, u64>) {
     let mut command = Command::new(std::env::current_exe().expect("this test"));
     command.args(["--exact", "power_loss::child", "--ignored", "--nocapture"]).env(CHILD, task);
-    if let Cut::At(point) = cut {
+    if let Cut::At(point) | Cut::InChange(point, _) = cut {
         command.env(format!("{CHILD}_AT"), point);
+    }
+    if let Cut::InChange(_, count) = cut {
+        command.env(format!("{CHILD}_PARTITIONS"), count.to_string());
     }
     let said = tempfile::NamedTempFile::new().expect("a file");
     let mut child = command.stdout(Stdio::piped()).stderr(said.reopen().expect("opened")).spawn().expect("starts");
@@ -197,7 +229,9 @@ fn one_life(task: &str, cut: Cut, acknowledged: &mut BTreeMap<u64, u64>) {
     assert_eq!(lost, Some(0), "{task}: acknowledged writes were lost, or the peer does not serve: {said}");
     match cut {
         Cut::AfterWrites(most) => assert!(writes >= most, "{task}: the peer exited unexpectedly: {said}"),
-        Cut::At(point) => assert!(said.contains(&format!("failpoint {point}")), "{task}: {point} not reached: {said}"),
+        Cut::At(point) | Cut::InChange(point, _) => {
+            assert!(said.contains(&format!("failpoint {point}")), "{task}: {point} not reached: {said}")
+        }
     }
 }
 
@@ -214,6 +248,8 @@ fn survives(backend: &str, limit: Option<u64>, points: &[&'static str]) {
     cuts.extend((0..ARBITRARY_CUTS).map(|_| Cut::AfterWrites(random.random_range(50..KEYS / 2))));
     if cfg!(feature = "failpoints") {
         cuts.extend(["checkpoint-after-rows", "segment-after-remove"].iter().chain(points).map(|point| Cut::At(point)));
+        // A split of the two partitions, and their merge.
+        cuts.extend(STEPS_OF_A_CHANGE.iter().flat_map(|step| [4, 2].map(|count| Cut::InChange(step, count))));
     }
     cuts.push(Cut::AfterWrites(0));
     let (limit, mut acknowledged) = (limit.map_or("none".to_owned(), |bytes| bytes.to_string()), BTreeMap::new());

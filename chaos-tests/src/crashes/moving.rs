@@ -49,6 +49,12 @@ impl Mover {
         while !self.is_moving() && polls.next().await {}
     }
 
+    /// Waits until something moves to the guest.
+    pub(super) async fn until_moving_to_guest(&self) {
+        let mut polls = PollBudget::of(WAIT, POLL_INTERVAL);
+        while (!self.is_moving() || self.state.drained.load(Relaxed)) && polls.next().await {}
+    }
+
     /// Stops without waiting for the last change's moves; returns whether the guest is drained.
     pub(super) async fn stop(self) -> bool {
         self.state.stop.store(true, Relaxed);

@@ -69,6 +69,11 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
                 // Only leaders add new replicas and send them data.
                 grid.until_leads(planned.peer).await;
             }
+            if let Some(mover) = grid.mover.as_ref().filter(|_| how == How::Pauses) {
+                // A log is quiet during a move only if the move is stuck.
+                mover.until_moving_to_guest().await;
+                grid.peers[GUEST].kill().await;
+            }
             grid.until_moving().await;
             drop(grid.peers[planned.peer].ask(&Ask::Arm(planned.point.to_owned(), actions)).await?);
         }
@@ -156,7 +161,10 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, tried
             clock::sleep(Duration::from_millis(300)).await;
             load.go_on();
         }
-        How::Elections => elect(grid, planned).await,
+        How::Elections => {
+            grid.until_leads(victim(planned)).await;
+            elect(grid, planned).await;
+        }
         How::Splits => {
             let has_all = grid.client.partitioning().await.is_ok_and(|state| state.wanted == PARTITIONS);
             drop(grid.client.set_partitions(if has_all { PARTITIONS / 2 } else { PARTITIONS }).await);

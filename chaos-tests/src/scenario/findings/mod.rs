@@ -10,6 +10,7 @@ mod checkpoint_while_applying;
 mod commit_after_arrival;
 mod deposed_leader_reads;
 mod fenced_entry_answers_nobody;
+mod full_disk;
 mod fuzzy_snapshot;
 mod leases;
 mod lost_proposal;
@@ -101,6 +102,7 @@ pub fn findings() -> Vec<Finding> {
         finding("retry-in-a-child", "R, rule: a child knows its parents' sessions", splits::retry_in_a_child),
         finding("late-piece", "R, rule: a piece is written once", splits::late_piece),
         finding("write-skew", "rule: the check of a scan waits for locks", write_skew::scenario),
+        finding("job-on-a-full-disk", "rule: a refused start is not repeated at once", full_disk::queued_job),
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
     ]
 }

@@ -10,9 +10,9 @@ use crate::machine::{Life, Machine};
 use crate::nemesis::{Fault, Insight, Plan};
 use crate::ports::SimThreads;
 use crate::simulation::Simulation;
-use keystead::Grid;
 use keystead::client::{Client, ClientConfig};
 use keystead::clock::{Instant, sleep};
+use keystead::compute::JobContext;
 use keystead::config::NodeConfig;
 use keystead::membership::{ChitchatMembership, ChitchatOptions};
 use keystead::node::{Ended, Node, Ports};
@@ -21,6 +21,7 @@ use keystead::storage::backend::MemoryBackend;
 use keystead::storage::disk::Disk;
 use keystead::stream::{Generator, Pipeline, ToMap};
 use keystead::types::{KeyCodec, ValueCodec};
+use keystead::{Grid, TaskError};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -32,6 +33,8 @@ use std::time::Duration;
 pub(super) const MAP: &str = "m";
 /// The kind of pipeline that writes rising numbers to the key `k` of a map of that name.
 pub(super) const COUNTER: &str = "counter";
+/// A job that ends at once.
+pub(super) const NOTHING: &str = "nothing";
 pub(super) const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 const PORT: u16 = 7401;
 /// All peers run again from this time on.
@@ -147,14 +150,24 @@ where
     F: FnOnce(Peers) -> Fut + 'static,
     Fut: Future<Output = ScriptResult> + 'static,
 {
+    direct_on(NAMES.len(), seed, script)
+}
+
+/// Runs a script on the first `count` peers.
+pub(super) fn direct_on<F, Fut>(count: usize, seed: u64, script: F) -> Vec<Violation>
+where
+    F: FnOnce(Peers) -> Fut + 'static,
+    Fut: Future<Output = ScriptResult> + 'static,
+{
+    let names = &NAMES[..count];
     let said: Rc<RefCell<Vec<String>>> = Rc::default();
     let finished: Rc<RefCell<bool>> = Rc::default();
     let director: Rc<Director> = Rc::default();
     let leaders = LeaderLog::default();
     let mut simulation = Simulation::new(seed, AT_MOST);
-    let endpoints: Vec<String> = NAMES.iter().map(|name| format!("{}:{PORT}", simulation.address(name))).collect();
+    let endpoints: Vec<String> = names.iter().map(|name| format!("{}:{PORT}", simulation.address(name))).collect();
     let mut machines = Vec::new();
-    for (at, name) in NAMES.iter().enumerate() {
+    for (at, name) in names.iter().enumerate() {
         let (endpoints, leaders, said) = (endpoints.clone(), leaders.clone(), said.clone());
         let nodes = director.clone();
         let run = move |life| peer(life, at, endpoints.clone(), leaders.clone(), (said.clone(), nodes.clone()));
@@ -219,17 +232,17 @@ async fn peer(
         settings.log.slack_bytes = 768 << 10;
         settings.parking.after = Some(QUIET);
     };
-    let failed =
-        match Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter).start().await {
-            Ok(grid) => {
-                director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
-                match grid.ended().await {
-                    Ended::Stopped => "it stopped unexpectedly".to_owned(),
-                    Ended::Failed(error) => error.to_string(),
-                }
+    let builder = Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter);
+    let failed = match builder.job(NOTHING, |_: JobContext, (): ()| async { Ok::<_, TaskError>(()) }).start().await {
+        Ok(grid) => {
+            director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
+            match grid.ended().await {
+                Ended::Stopped => "it stopped unexpectedly".to_owned(),
+                Ended::Failed(error) => error.to_string(),
             }
-            Err(error) => error.to_string(),
-        };
+        }
+        Err(error) => error.to_string(),
+    };
     if !life.lost_power() {
         said.borrow_mut().push(format!("{} failed: {failed}", life.name));
     }

@@ -39,22 +39,22 @@ pub(crate) struct Attempt {
     pub(crate) cancellation: CancellationToken,
 }
 
-/// Begins, runs and ends one attempt.
-pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) {
+/// Begins, runs and ends one attempt. Returns false if the partition has not answered the step that begins it.
+pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) -> bool {
     let Attempt { group, job, cancellation } = attempt;
     let (id, number, me) = (job.id, job.attempt + 1, jobs.hosting.parts.directory.me());
     let row = jobs.hosting.get(group).and_then(|hosted| hosted.state.get(&rows::job_row(id)).ok()?);
-    let Some(row) = row else { return };
+    let Some(row) = row else { return false };
     let slots = origin(&row).map_or(jobs.slots(group), |slots| (slots.first, slots.last));
     let begun = jobs.step(group, id, JobStep::Begin { attempt: number, node: me }).await;
     let job = match begun {
         Ok(ReplyBody::Job(job)) if job.state == JobState::Running && job.attempt == number && job.node == Some(me) => {
             job
         }
-        Ok(_) => return,
+        Ok(_) => return true,
         Err(error) => {
             tracing::warn!(%error, job = %id, "could not start a job");
-            return;
+            return false;
         }
     };
     tracing::info!(job = %id, name = job.name, attempt = number, "job started");
@@ -68,9 +68,10 @@ pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) {
     let outcome = tokio::select! {
         biased;
         outcome = running => outcome,
-        () = reporting => return,
+        () = reporting => return true,
     };
     finish(jobs, group, &job, outcome).await;
+    true
 }
 
 /// Runs the handler until it finishes, or until the grace period after a cancellation or the deadline expires.

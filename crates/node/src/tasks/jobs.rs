@@ -179,9 +179,12 @@ impl Jobs {
         drop(running);
         clock::spawn(async move {
             let id = job.id;
-            job_run::attempt(&jobs, Attempt { group, job, cancellation }).await;
+            let is_answered = job_run::attempt(&jobs, Attempt { group, job, cancellation }).await;
             jobs.running().remove(&id);
-            jobs.request_poll();
+            // A refusal such as a full disk's comes at once, so the next try waits for the period.
+            if is_answered {
+                jobs.request_poll();
+            }
         });
     }
 

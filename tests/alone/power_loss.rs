@@ -89,6 +89,8 @@ async fn live(task: &str) {
         settings.housekeeping.keep_entries = 0;
         settings.housekeeping.period = Duration::from_millis(20);
         settings.log.segment_bytes = 2 << 20;
+        // Otherwise the meta group's entries keep the first segment until half a gigabyte has been written.
+        settings.log.slack_bytes = 16 << 20;
     };
     let peer = Grid::builder().config(config).adjust(eager).start().await.expect("starts");
     peer.wait_ready(LIFETIME).await.expect("serves");

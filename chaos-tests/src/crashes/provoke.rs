@@ -30,7 +30,9 @@ pub(super) fn crash(skip: u32) -> String {
 
 /// Brings a peer to its point, if it comes to it; its deaths are noted as they happen.
 pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyhow::Result<()> {
-    let actions = crash(planned.skip);
+    // A log is quiet during a move only if the move is stuck, and such a move is abandoned before a second pause.
+    let needs_stuck_move = planned.how == How::Pauses && grid.mover.is_some();
+    let actions = crash(if needs_stuck_move { 0 } else { planned.skip });
     match planned.how {
         How::Alone => {
             for _ in 0..TRIES {
@@ -69,8 +71,7 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
                 // Only leaders add new replicas and send them data.
                 grid.until_leads(planned.peer).await;
             }
-            if let Some(mover) = grid.mover.as_ref().filter(|_| how == How::Pauses) {
-                // A log is quiet during a move only if the move is stuck.
+            if let Some(mover) = grid.mover.as_ref().filter(|_| needs_stuck_move) {
                 mover.until_moving_to_guest().await;
                 grid.peers[GUEST].kill().await;
             }

@@ -122,10 +122,11 @@ impl Grid {
         Ok(all)
     }
 
-    /// Waits, with a timeout, until a peer leads a partition; a restarted peer leads none at first.
+    /// Waits, with a timeout, until a peer leads a partition; a restarted peer leads none at first. Ends early when a
+    /// peer is dead, since the others may then have no quorum.
     pub(super) async fn until_leads(&mut self, at: usize) {
         let mut polls = PollBudget::of(SETTLE_TIMEOUT, POLL_INTERVAL);
-        while polls.next().await {
+        while polls.next().await && !self.peers.iter_mut().any(|peer| peer.has_ended()) {
             let partitions = self.client.partitions().await.unwrap_or_default();
             if partitions
                 .iter()

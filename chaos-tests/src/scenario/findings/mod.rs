@@ -102,7 +102,7 @@ pub fn findings() -> Vec<Finding> {
         finding("retry-in-a-child", "R, rule: a child knows its parents' sessions", splits::retry_in_a_child),
         finding("late-piece", "R, rule: a piece is written once", splits::late_piece),
         finding("write-skew", "rule: the check of a scan waits for locks", write_skew::scenario),
-        finding("job-on-a-full-disk", "rule: a refused start is not repeated at once", full_disk::queued_job),
+        finding("job-on-a-full-disk", "rule: a refused start is not repeated at once", full_disk::jobs),
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
     ]
 }

@@ -33,8 +33,8 @@ use std::time::Duration;
 pub(super) const MAP: &str = "m";
 /// The kind of pipeline that writes rising numbers to the key `k` of a map of that name.
 pub(super) const COUNTER: &str = "counter";
-/// A job that ends at once.
-pub(super) const NOTHING: &str = "nothing";
+/// A job that sleeps for the milliseconds of its input.
+pub(super) const SLEEP: &str = "sleep";
 pub(super) const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 const PORT: u16 = 7401;
 /// All peers run again from this time on.
@@ -196,6 +196,11 @@ fn counter(pipeline: &Pipeline, (): ()) {
     pipeline.source("numbers", numbers).sink("latest", ToMap::new(COUNTER));
 }
 
+async fn sleep_for(_: JobContext, ms: u64) -> Result<(), TaskError> {
+    sleep(Duration::from_millis(ms)).await;
+    Ok(())
+}
+
 async fn peer(
     life: Life,
     at: usize,
@@ -233,7 +238,7 @@ async fn peer(
         settings.parking.after = Some(QUIET);
     };
     let builder = Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter);
-    let failed = match builder.job(NOTHING, |_: JobContext, (): ()| async { Ok::<_, TaskError>(()) }).start().await {
+    let failed = match builder.job(SLEEP, sleep_for).start().await {
         Ok(grid) => {
             director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
             match grid.ended().await {

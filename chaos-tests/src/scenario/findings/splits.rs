@@ -151,7 +151,10 @@ pub(super) fn sealed_parent_is_lost(seed: u64) -> Vec<Violation> {
                 last = increment(&key, last).await?;
             }
             settled(&client).await;
-            increment(&key, last).await
+            while increment(&key, last).await? == last {
+                sleep(100 * POLL).await;
+            }
+            Ok::<_, String>(())
         };
         let cut = async {
             client.set_partitions(3).await.map_err(text)?;

@@ -5,8 +5,8 @@ use super::jobs::Jobs;
 use keystead_base::clock::{self, Instant, run_future};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, Command, GroupId, JobInfo, JobState, JobStep, MapDescriptor, Op, ReadLevel, Reply, ReplyBody, Slot,
-    TaskPayload,
+    AckLevel, Command, GroupId, JobId, JobInfo, JobState, JobStep, MapDescriptor, Op, ReadLevel, Reply, ReplyBody,
+    Slot, TaskPayload,
 };
 use keystead_partition::compute::{JobContext, JobGrid, JobIdentity, JobProgress};
 use keystead_partition::operations::jobs::origin;
@@ -53,7 +53,7 @@ pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) -> bool {
         }
         Ok(_) => return true,
         Err(error) => {
-            tracing::warn!(%error, job = %id, "could not start a job");
+            log_refusal(&error, id, "could not start a job");
             return false;
         }
     };
@@ -146,9 +146,18 @@ async fn finish(jobs: &Jobs, group: GroupId, job: &JobInfo, outcome: Result<Task
                 tracing::info!(job = %job.id, ok = outcome.is_ok(), "job finished");
                 return;
             }
-            Err(error) => tracing::warn!(%error, job = %job.id, "could not persist a job's outcome yet"),
+            Err(error) => log_refusal(&error, job.id, "could not persist a job's outcome yet"),
         }
         clock::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// A full disk refuses every try at once, and has a warning of its own.
+fn log_refusal(error: &Error, job: JobId, what: &str) {
+    if error.code == Code::DiskFull {
+        tracing::debug!(%error, %job, "{what}");
+    } else {
+        tracing::warn!(%error, %job, "{what}");
     }
 }
 

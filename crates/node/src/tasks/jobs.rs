@@ -181,7 +181,7 @@ impl Jobs {
             let id = job.id;
             let is_answered = job_run::attempt(&jobs, Attempt { group, job, cancellation }).await;
             jobs.running().remove(&id);
-            // A refusal such as a full disk's comes at once, so the next try waits for the period.
+            // A refusal such as a full disk's comes at once, so polling now would be a busy loop.
             if is_answered {
                 jobs.request_poll();
             }

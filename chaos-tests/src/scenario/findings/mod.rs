@@ -12,6 +12,7 @@ mod deposed_leader_reads;
 mod fenced_entry_answers_nobody;
 mod full_disk;
 mod fuzzy_snapshot;
+mod injected;
 mod leases;
 mod lost_proposal;
 mod old_batch_in_a_new_term;
@@ -51,10 +52,10 @@ pub const NOT_BUILT: [(&str, &str); 1] = [(
     "there are no savepoints, so there is no part of one that a fuzzy scan could be taken for",
 )];
 
-/// All scenarios, in the order of the findings.
+/// The scenarios of this build, in the order of the findings.
 pub fn findings() -> Vec<Finding> {
     let finding = |name, finding, run| Finding { name, finding, run };
-    vec![
+    let all = [
         finding("run-begins-after-its-marker", "A (a-bug-start-early)", run_begins_after_its_marker::scenario),
         finding("overlay-is-dropped", "A (a-bug-keep-overlay)", overlay_is_dropped::scenario),
         finding("old-batch-in-a-new-term", "A (a-no-fence)", old_batch_in_a_new_term::scenario),
@@ -104,5 +105,6 @@ pub fn findings() -> Vec<Finding> {
         finding("write-skew", "rule: the check of a scan waits for locks", write_skew::scenario),
         finding("job-on-a-full-disk", "rule: a refused start is not repeated at once", full_disk::jobs),
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
-    ]
+    ];
+    all.into_iter().filter(|finding: &Finding| injected::can_run(finding.name)).collect()
 }

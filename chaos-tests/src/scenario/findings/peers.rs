@@ -4,6 +4,7 @@
 //! Unexpected peer exits are violations too. Unlike [`super::trio`], which can stop between two steps of a replica,
 //! this harness includes gossip, bootstrap, gRPC, the router and client sessions.
 
+use super::injected::{freeze_views, repeat_steps};
 use super::steps::ScriptResult;
 use crate::checks::{LeaderLog, Violation};
 use crate::machine::{Life, Machine};
@@ -181,8 +182,8 @@ where
         *done.borrow_mut() = true;
     });
     let ended = simulation.run_with(Plan::calm(HEALED_AT), director);
-    keystead_base::planted::freeze_views(Vec::new());
-    keystead_base::planted::repeat_steps(false);
+    freeze_views(Vec::new());
+    repeat_steps(false);
     let mut wrong = std::mem::take(&mut *said.borrow_mut());
     if !*finished.borrow() {
         wrong.push(ended.err().unwrap_or_else(|| "the director said nothing".to_owned()));

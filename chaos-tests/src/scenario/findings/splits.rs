@@ -5,6 +5,7 @@
 //! parent and the meta group to have different leaders does nothing in the seeds in which they have the same.
 
 use super::ask::{increment, stamp};
+use super::injected::{freeze_views, repeat_steps};
 use super::peers::{MAP, NAMES, Peers, direct};
 use super::steps::ScriptResult;
 use crate::checks::Violation;
@@ -15,7 +16,6 @@ use keystead::clock::{sleep, timeout};
 use keystead::error::Error;
 use keystead::node::GridService;
 use keystead::types::{KeyCodec, PartitionId, Value, ValueCodec};
-use keystead_base::planted::{freeze_views, repeat_steps};
 use std::cell::Cell;
 use std::time::Duration;
 

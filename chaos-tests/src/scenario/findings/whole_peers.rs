@@ -7,6 +7,7 @@
 //!
 //! Must hold: each increment counts once and the results rise by one; the read returns the last write or an error.
 
+use super::injected::freeze_views;
 use super::peers::{COUNTER, HEALED_AT, MAP, NAMES, Peers, direct};
 use super::steps::ScriptResult;
 use crate::checks::Violation;
@@ -16,7 +17,6 @@ use keystead::client::Client;
 use keystead::clock::sleep;
 use keystead::error::{Class, Error};
 use keystead::types::Value;
-use keystead_base::planted::freeze_views;
 use std::time::Duration;
 
 /// Power fails at one of this many disk changes.

@@ -39,7 +39,7 @@ pub(crate) struct Attempt {
     pub(crate) cancellation: CancellationToken,
 }
 
-/// Begins, runs and ends one attempt. Returns false if the partition has not answered the step that begins it.
+/// Begins, runs and ends one attempt. Returns false if its row is gone or the step that begins it fails.
 pub(crate) async fn attempt(jobs: &Arc<Jobs>, attempt: Attempt) -> bool {
     let Attempt { group, job, cancellation } = attempt;
     let (id, number, me) = (job.id, job.attempt + 1, jobs.hosting.parts.directory.me());

@@ -89,7 +89,7 @@ pub(super) fn killed(grid: &Grid, planned: &Planned) -> Option<usize> {
     (planned.how == How::Elections || lead_others).then(|| victim(planned))
 }
 
-/// The bootstrap peer that is killed repeatedly to force elections.
+/// The bootstrap peer that is killed first to force elections.
 fn victim(planned: &Planned) -> usize {
     (0..GUEST).find(|at| *at != planned.peer).unwrap_or_default()
 }
@@ -124,7 +124,7 @@ async fn leave(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyhow::R
 /// Keeps provoking the failpoint until one of the `watched` peers exits.
 pub(super) async fn wait(grid: &mut Grid, load: &mut Load, planned: &Planned, watched: &[usize]) -> bool {
     for tried in 0..TRIES {
-        provoke_once(grid, load, planned, tried).await;
+        provoke_once(grid, load, planned, watched, tried).await;
         if ends(grid, watched).await {
             return true;
         }
@@ -145,16 +145,15 @@ async fn ends(grid: &mut Grid, watched: &[usize]) -> bool {
     false
 }
 
-/// Restarts another bootstrap peer, so that the remaining peers take over its leaderships.
-async fn elect(grid: &mut Grid, planned: &Planned) {
-    let other = victim(planned);
+/// Restarts a bootstrap peer, so that the remaining peers take over its leaderships.
+async fn elect(grid: &mut Grid, other: usize) {
     grid.peers[other].kill().await;
     clock::sleep(Duration::from_millis(300)).await;
     drop(grid.start_peer(other, None));
 }
 
 /// One attempt. Errors are expected while peers crash; the caller retries.
-async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, tried: u32) {
+async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, watched: &[usize], tried: u32) {
     match planned.how {
         How::Writes | How::Absence | How::Start | How::Alone => {}
         How::Pauses => {
@@ -163,8 +162,11 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, tried
             load.go_on();
         }
         How::Elections => {
-            grid.until_leads(victim(planned)).await;
-            elect(grid, planned).await;
+            // The peers take turns, because one may lead only partitions in which the watched peer has no vote.
+            let mut others = (0..GUEST).filter(|at| !watched.contains(at)).cycle();
+            let other = others.nth(tried as usize).unwrap_or_else(|| victim(planned));
+            grid.until_leads(other).await;
+            elect(grid, other).await;
         }
         How::Splits => {
             let has_all = grid.client.partitioning().await.is_ok_and(|state| state.wanted == PARTITIONS);
@@ -174,7 +176,7 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, tried
         // takes part, so force elections.
         How::Moves if grid.mover.is_some() => {
             if tried > 0 && planned.peer != GUEST {
-                elect(grid, planned).await;
+                elect(grid, victim(planned)).await;
             }
         }
         How::Moves => {

@@ -212,13 +212,7 @@ pub fn moves(seed: u64) -> Vec<Violation> {
 
 /// Two peers join while a third is drained and a fourth dies permanently.
 pub fn elastic(seed: u64) -> Vec<Violation> {
-    let violations = run(seed, Kind::Elastic);
-    // A dead seed delays the joins by a connect timeout, in which a short drain can end. The run was correct, but has
-    // not tested what it is for.
-    match &violations[..] {
-        [only] if elastic::is_without_overlap(only) => run_adjusted(seed, Kind::Elastic, elastic::let_death_wait),
-        _ => violations,
-    }
+    run(seed, Kind::Elastic)
 }
 
 /// All kinds of faults while partitions move all the time.
@@ -250,15 +244,10 @@ pub fn transactions(seed: u64) -> Vec<Violation> {
 }
 
 fn run(seed: u64, kind: Kind) -> Vec<Violation> {
-    run_adjusted(seed, kind, |_| {})
-}
-
-fn run_adjusted(seed: u64, kind: Kind, adjust: fn(&mut Plan)) -> Vec<Violation> {
     let shape = kind.shape(seed);
     crate::event!("grid", "{shape:?}");
     let mut simulation = Simulation::new(seed, AT_MOST);
-    let mut plan = draw_plan(seed, kind, &shape);
-    adjust(&mut plan);
+    let plan = draw_plan(seed, kind, &shape);
     let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);
     let records = Records {
         kind,

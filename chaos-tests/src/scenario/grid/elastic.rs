@@ -1,6 +1,5 @@
 //! Concurrent membership changes under load: two peers join while a third is drained and a fourth dies permanently,
-//! almost simultaneously and in any order. If the changes do not overlap, the seed runs once more with the death last,
-//! and fails if they still do not.
+//! almost simultaneously and in any order. A run in which the changes do not overlap fails.
 
 use super::Records;
 use super::shape::{Dies, Shape};
@@ -21,7 +20,6 @@ const WITHIN_MS: u64 = 300;
 const WAITS: Duration = Duration::from_secs(2);
 /// Replicas that become voters of groups that others have formed: those that join get their share.
 const NEWCOMERS: u64 = 4;
-const NO_OVERLAP: &str = "the changes did not overlap";
 
 /// Draws the peers and the change that affects each.
 pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
@@ -63,25 +61,12 @@ pub(super) fn plan(shape: &Shape, dice: &mut Dice, quiet_from: Duration) -> Plan
     Plan { faults, quiet_from }
 }
 
-/// Makes the death wait until the other changes are in progress.
-pub(super) fn let_death_wait(plan: &mut Plan) {
-    for planned in &mut plan.faults {
-        if let Fault::Gone { amid, .. } = &mut planned.fault {
-            *amid = true;
-        }
-    }
-}
-
-pub(super) fn is_without_overlap(violation: &Violation) -> bool {
-    violation.what.starts_with(NO_OVERLAP)
-}
-
 /// Fails a run that did not exercise the intended situation.
 pub(super) fn too_little(records: &Records) -> Option<Violation> {
     let changes = records.changes.borrow();
     let nothing = |what: String| Some(Violation { check: "scenario", what });
     let Some(overlap) = changes.overlap(CHANGES) else {
-        return nothing(format!("{NO_OVERLAP}: {changes:?}"));
+        return nothing(format!("the changes did not overlap: {changes:?}"));
     };
     tally::longest("time in which two joined, one was drained and one had died", overlap);
     let newcomers = records.witnessed.newcomers();

@@ -67,7 +67,7 @@ impl Bootstrap {
                 resolved = self.resolve_seeds().await;
             }
             round = round.wrapping_add(1);
-            match self.run_round(&resolved).await {
+            match self.run_round(&resolved, round == 1).await {
                 Ok(()) => {}
                 Err(error) if matches!(error.code, Code::NotReady | Code::FoundingMismatch) => {
                     if round.is_multiple_of(REPORT_EVERY) {
@@ -103,9 +103,10 @@ impl Bootstrap {
     }
 
     /// Asks all seeds once and acts on the answers. Succeeds only if the node then has a grid.
-    async fn run_round(&self, resolved: &[Result<Vec<String>>]) -> Result<()> {
+    async fn run_round(&self, resolved: &[Result<Vec<String>>], is_first: bool) -> Result<()> {
         let (me, pending) = (self.directory.me(), self.directory.identity().record);
-        let entries = self.ask_seeds(resolved).await;
+        // Later rounds wait for all seeds: a slow one may be the only one that can admit this peer.
+        let entries = self.ask_seeds(resolved, is_first && pending.is_none()).await;
         let mut grids: BTreeMap<GridId, Vec<&Seed>> = BTreeMap::new();
         for seed in entries.iter().flatten() {
             match &seed.hello {

@@ -3,14 +3,18 @@
 use super::{Bootstrap, REQUEST_TIMEOUT};
 use crate::cluster::wire::Hello;
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::NodeId;
+use keystead_base::types::{GridId, NodeId};
 use keystead_meta::MAX_BOOTSTRAP_PEERS;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Addresses of one name that are used.
 const MAX_ADDRESSES: usize = 64;
+/// How long the remaining seeds have once the grid is known. Those that answer are fallbacks for the join request.
+const GRACE: Duration = Duration::from_millis(50);
 
 /// An address, and what the peer there answered.
 #[derive(Clone, Debug)]
@@ -46,29 +50,71 @@ impl Bootstrap {
         Err(Error::new(Code::PeerUnreachable, format!("the name cannot be resolved: {cause}")))
     }
 
-    /// The answers at the addresses of each configured seed.
-    pub(super) async fn ask_seeds(&self, resolved: &[Result<Vec<String>>]) -> Vec<Vec<Seed>> {
-        join_all(self.settings.seeds.iter().zip(resolved).map(|(seed, found)| self.ask_seed(seed, found))).await
+    /// The answers at the addresses of each configured seed. With `may_end_early`, the call does not wait for
+    /// answers that cannot change which grid has the most seeds.
+    pub(super) async fn ask_seeds(&self, resolved: &[Result<Vec<String>>], may_end_early: bool) -> Vec<Vec<Seed>> {
+        // A late answer could change which IP family of a name counts.
+        let may_end_early = may_end_early && !resolved.iter().flatten().any(|addresses| has_both_families(addresses));
+        let mut seeds: Vec<Seed> = resolved.iter().flatten().flatten().map(|address| unanswered(address)).collect();
+        let addresses = resolved.iter().flatten().flatten().enumerate();
+        let mut asked: FuturesUnordered<_> = addresses.map(|(at, address)| self.ask_address(at, address)).collect();
+        while let Some((at, hello)) = asked.next().await {
+            seeds[at].hello = hello;
+            if may_end_early && lead(&seeds, self.directory.me()) > asked.len() {
+                break;
+            }
+        }
+        if !asked.is_empty() {
+            let rest = asked.for_each(|(at, hello)| {
+                seeds[at].hello = hello;
+                std::future::ready(())
+            });
+            clock::timeout(GRACE, rest).await.ok();
+        }
+        let mut seeds = seeds.into_iter();
+        let entry = |(name, found): (&String, &Result<Vec<String>>)| match found {
+            Ok(addresses) => one_family(name, seeds.by_ref().take(addresses.len()).collect()),
+            Err(error) => vec![Seed { address: name.clone(), hello: Err(error.clone()) }],
+        };
+        self.settings.seeds.iter().zip(resolved).map(entry).collect()
     }
 
-    async fn ask_seed(&self, seed: &str, resolved: &Result<Vec<String>>) -> Vec<Seed> {
-        match resolved {
-            Ok(addresses) => one_family(seed, join_all(addresses.iter().map(|at| self.ask_address(at))).await),
-            Err(error) => vec![Seed { address: seed.to_owned(), hello: Err(error.clone()) }],
+    async fn ask_address(&self, at: usize, address: &str) -> (usize, Result<Hello>) {
+        (at, if address == self.settings.address { Ok(self.hello()) } else { self.ask(address).await })
+    }
+}
+
+fn unanswered(address: &str) -> Seed {
+    Seed { address: address.to_owned(), hello: Err(Error::new(Code::PeerUnreachable, "it has not answered yet")) }
+}
+
+/// By how many peers the grid with the most seeds is ahead of the next one.
+fn lead(seeds: &[Seed], me: NodeId) -> usize {
+    let mut grids: BTreeMap<GridId, BTreeSet<NodeId>> = BTreeMap::new();
+    for seed in seeds {
+        if let Ok(Hello { node, grid: Some(record), .. }) = &seed.hello
+            && *node != me
+        {
+            grids.entry(record.grid).or_default().insert(*node);
         }
     }
+    let mut sizes: Vec<usize> = grids.values().map(BTreeSet::len).collect();
+    sizes.sort_unstable();
+    sizes.pop().unwrap_or(0) - sizes.pop().unwrap_or(0)
+}
 
-    async fn ask_address(&self, address: &str) -> Seed {
-        let hello = if address == self.settings.address { Ok(self.hello()) } else { self.ask(address).await };
-        Seed { address: address.to_owned(), hello }
-    }
+fn is_v6(address: &str) -> bool {
+    address.starts_with('[')
+}
+
+fn has_both_families(addresses: &[String]) -> bool {
+    addresses.iter().any(|address| is_v6(address)) && addresses.iter().any(|address| !is_v6(address))
 }
 
 /// Keeps the addresses of the first IP family that answers: the peers may not listen on the other.
 fn one_family(name: &str, mut seeds: Vec<Seed>) -> Vec<Seed> {
-    let is_v6 = |seed: &Seed| seed.address.starts_with('[');
-    match seeds.iter().find(|seed| seed.hello.is_ok()).map(is_v6) {
-        Some(family) => seeds.retain(|seed| is_v6(seed) == family),
+    match seeds.iter().find(|seed| seed.hello.is_ok()).map(|seed| is_v6(&seed.address)) {
+        Some(family) => seeds.retain(|seed| is_v6(&seed.address) == family),
         None => {
             seeds.truncate(1);
             seeds.iter_mut().for_each(|seed| name.clone_into(&mut seed.address));
@@ -145,6 +191,12 @@ mod tests {
     fn an_ip_family_on_which_no_peer_listens_is_left_out() {
         let v6 = Seed { address: "[::1]:1".to_owned(), ..silent(9) };
         assert_eq!(one_family("localhost:1", vec![seed(hello(1, &[])), v6]).len(), 1);
+    }
+
+    #[test]
+    fn a_copy_of_this_peer_does_not_count_for_its_grid() {
+        let member = |node| seed(Hello { grid: Some(super::super::tests::record()), ..hello(node, &[]) });
+        assert_eq!(lead(&[member(1), member(2), silent(3)], NodeId(1)), 1);
     }
 
     #[test]

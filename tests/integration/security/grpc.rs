@@ -3,6 +3,7 @@
 
 mod embedded;
 mod faults;
+mod first_user;
 mod harness;
 mod health;
 mod users;

@@ -55,7 +55,7 @@ pub(super) async fn logged_in(site: &Site, remote: &Remote, headers: &HeaderMap)
 /// required: it may then have a public address, and waits until it knows.
 fn is_monitored_freely(site: &Site, remote: &Remote) -> bool {
     let access = &site.node.access;
-    (!access.has_sign_of_users() && !site.acceptor.requires_tls())
+    (!access.has_sign_of_users() && !access.awaits_users() && !site.acceptor.requires_tls())
         || access.allows(&Caller::anonymous(origin(remote)), Role::Read, Resource::Grid)
 }
 

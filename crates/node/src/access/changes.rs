@@ -1,9 +1,11 @@
 //! Changes users and tokens in the meta group.
 
 use super::caller::Identity;
+use super::first_user::WRITE_WITHIN;
 use super::{Access, Caller, Denial, Resource, Role, coded};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::NodeId;
 use keystead_meta::{MetaView, RowChange, access as rows};
 use keystead_security::access::{Accounts, Change, random_id};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,6 +29,12 @@ pub(crate) trait Metadata: Send + Sync {
 
     /// The names of the members that do not answer now.
     async fn unreachable(&self) -> Vec<String>;
+
+    /// Makes every other member expect the first user. Returns the members, this one included.
+    async fn announce_first_user(&self) -> Result<Vec<NodeId>>;
+
+    /// Writes or removes this peer's note that the first user is expected.
+    async fn note_expectation(&self, is_expected: bool) -> Result<()>;
 
     /// Brings the local copy up to date with every earlier change, within about a second.
     async fn catch_up(&self) -> Result<()>;
@@ -79,10 +87,20 @@ impl Access {
         let metadata = &self.parts.metadata;
         metadata.catch_up().await?;
         self.follow(&metadata.view());
-        if self.accounts().is_none() && matches!(change, Change::CreateUser { .. }) {
-            self.wait_for_members().await?;
-        }
         let (id, changed) = (random_id().map_err(coded)?, Mutex::new(None));
+        let mut announced = None;
+        if self.accounts().is_none() && matches!(change, Change::CreateUser { .. }) {
+            self.check(caller, Role::Admin, Resource::Grid)?;
+            // The announcement closes the grid for a while, so an invalid change must fail before it.
+            let none = Accounts::new(String::new()).map_err(coded)?;
+            self.changed(caller, &none, &id, change)?;
+            self.wait_for_members().await?;
+            let until = Instant::now() + WRITE_WITHIN;
+            announced = Some((metadata.announce_first_user().await?, until));
+            self.expect_users().await?;
+            // To see the members that have joined meanwhile.
+            metadata.catch_up().await?;
+        }
         let plan = |view: &MetaView| {
             // The caller is checked against the users that the change replaces, so only one can be the first.
             self.follow(view);
@@ -94,14 +112,15 @@ impl Access {
                     Arc::new(Accounts::new(grid.unwrap_or_default()).map_err(coded)?)
                 }
             };
-            self.check_change(caller, &before, change)?;
-            let now_ms = self.parts.clock.unix_ms();
-            let after = before.changed(&id, change, now_ms).map_err(coded)?;
-            let had_way_in = before.users().is_empty() || before.has_usable_admin(now_ms);
-            if had_way_in && !after.has_usable_admin(now_ms) && !caller.is_trusted() && !is_embedded(caller) {
-                return Err(Error::new(Code::ConditionFailed, "after this change no admin could log in")
-                    .remedy("give an admin a password or another token"));
+            match announced.as_ref().filter(|_| self.accounts().is_none()) {
+                None => self.check_change(caller, &before, change)?,
+                Some((told, until)) if Instant::now() < *until && view.members.keys().all(|it| told.contains(it)) => {}
+                Some(_) => {
+                    let what = "the first user was not created: a peer has joined meanwhile, or the grid was too slow";
+                    return Err(Error::new(Code::ConditionFailed, what).remedy("try again in half a minute"));
+                }
             }
+            let after = self.changed(caller, &before, &id, change)?;
             let changes = rows::replace(view, after.encode().map_err(coded)?)?;
             *changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Changed { before, after });
             Ok(changes)
@@ -112,7 +131,19 @@ impl Access {
         changed.ok_or_else(|| Error::internal("a change of users was written without being planned"))
     }
 
-    /// A member that misses the first user could restart without a quorum, and would take the grid to be open.
+    /// The accounts after a change, unless that is invalid or would lock every admin out.
+    fn changed(&self, caller: &Caller, before: &Accounts, id: &str, change: &Change) -> Result<Accounts> {
+        let now_ms = self.parts.clock.unix_ms();
+        let after = before.changed(id, change, now_ms).map_err(coded)?;
+        let had_way_in = before.users().is_empty() || before.has_usable_admin(now_ms);
+        if had_way_in && !after.has_usable_admin(now_ms) && !caller.is_trusted() && !is_embedded(caller) {
+            return Err(Error::new(Code::ConditionFailed, "after this change no admin could log in")
+                .remedy("give an admin a password or another token"));
+        }
+        Ok(after)
+    }
+
+    /// Checks that the announcement of the first user can reach every member.
     async fn wait_for_members(&self) -> Result<()> {
         let (metadata, until) = (&self.parts.metadata, Instant::now() + MEMBERS_WAIT);
         loop {

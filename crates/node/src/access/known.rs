@@ -1,7 +1,7 @@
 //! What this peer knows of the users. It only moves forward: no older metadata removes a user or revives a token.
 
 use super::Access;
-use keystead_base::clock;
+use keystead_base::clock::{self, Instant};
 use keystead_meta::{MetaView, access as rows};
 use keystead_security::access::{Accounts, Digest};
 use std::collections::BTreeMap;
@@ -21,6 +21,8 @@ pub(super) struct Known {
     is_damaged: bool,
     /// Whether the peer has tried and failed to get any metadata since its restart.
     is_cut_off: bool,
+    /// When the first user was announced, or the peer started with a note of that.
+    pub(super) expected: Option<Instant>,
     pub(super) accounts: Option<Arc<Accounts>>,
     /// The hashes of the members' own tokens, by node id.
     pub(super) peers: BTreeMap<String, Digest>,
@@ -31,7 +33,11 @@ pub(super) struct Known {
 
 impl Known {
     pub(super) fn is_complete(&self) -> bool {
-        self.is_settled && !self.is_damaged
+        self.is_settled && !self.is_damaged && !self.awaits_users()
+    }
+
+    pub(super) fn awaits_users(&self) -> bool {
+        self.expected.is_some() && self.accounts.is_none()
     }
 
     fn adopt(&mut self, accounts: Accounts) {
@@ -91,6 +97,10 @@ impl Access {
         self.update(|known| !std::mem::replace(&mut known.is_settled, true));
     }
 
+    pub(crate) fn set_expected(&self, since: Option<Instant>) {
+        self.update(|known| std::mem::replace(&mut known.expected, since) != since);
+    }
+
     /// Records that the peer has restarted without metadata or a copy of the users, and cannot get them.
     pub(crate) fn cut_off(&self) {
         self.update(|known| !std::mem::replace(&mut known.is_cut_off, true));
@@ -99,13 +109,24 @@ impl Access {
     /// Whether the peer has nothing of any grid to reveal, and is not about to get it.
     pub(super) fn has_no_metadata(&self, known: &Known) -> bool {
         let metadata = &self.parts.metadata;
-        metadata.is_outside_a_grid() || (known.is_cut_off && !known.is_damaged && metadata.view().grid.is_none())
+        let may_have_users = known.is_damaged || known.awaits_users();
+        metadata.is_outside_a_grid() || (known.is_cut_off && !may_have_users && metadata.view().grid.is_none())
     }
 
     /// Whether users are known to exist, even if this peer cannot read them.
     pub fn has_sign_of_users(&self) -> bool {
         let known = self.known.borrow();
         known.accounts.is_some() || known.is_damaged
+    }
+
+    /// Whether the first user has been announced, and has not arrived.
+    pub fn awaits_users(&self) -> bool {
+        self.known.borrow().awaits_users()
+    }
+
+    /// Whether the grid is known to have no users.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Acquire)
     }
 
     /// Whether this peer knows which users there are.
@@ -117,7 +138,7 @@ impl Access {
     pub async fn wait_until_known(&self) {
         if !self.is_known() {
             let mut known = self.known.subscribe();
-            let is_over = |known: &Known| known.is_settled || self.has_no_metadata(known);
+            let is_over = |known: &Known| (known.is_settled && !known.awaits_users()) || self.has_no_metadata(known);
             let _ = clock::timeout(STARTUP_WAIT, async { known.wait_for(is_over).await.is_ok() }).await;
         }
     }
@@ -170,6 +191,14 @@ mod tests {
 
         async fn unreachable(&self) -> Vec<String> {
             Vec::new()
+        }
+
+        async fn announce_first_user(&self) -> Result<Vec<NodeId>> {
+            std::future::pending().await
+        }
+
+        async fn note_expectation(&self, _: bool) -> Result<()> {
+            std::future::pending().await
         }
 
         async fn catch_up(&self) -> Result<()> {

@@ -8,6 +8,7 @@ mod audit;
 mod caller;
 mod changes;
 mod denial;
+mod first_user;
 #[cfg(test)]
 mod fuzz;
 mod known;
@@ -69,6 +70,8 @@ pub struct Access {
     own_token: Option<(TokenText, String)>,
     logins: Arc<login::Logins>,
     default_audit_log: AuditLog,
+    /// Held while the note about the first user is written or removed, and shared by joins.
+    noting: tokio::sync::RwLock<()>,
 }
 
 /// What a caller's identity amounts to at the moment.
@@ -91,6 +94,7 @@ impl Access {
             is_open: AtomicBool::new(false),
             logins: Arc::new(login::Logins::new(Instant::now())),
             default_audit_log: audit::default_log(&parts),
+            noting: Default::default(),
             parts,
         })
     }
@@ -171,7 +175,8 @@ impl Access {
         loop {
             known.mark_unchanged();
             match self.decide(caller, need) {
-                Ok(()) | Err(Refusal::NotKnown) => {}
+                Ok(()) => {}
+                Err(Refusal::NotKnown) if self.sees_change_in_grace(&mut known).await => continue,
                 Err(refusal) => return self.refuse(caller, need, refusal).into(),
             }
             let expires_ms = caller.token_id().and_then(|id| self.accounts()?.tokens().get(id)?.expires_ms);

@@ -26,7 +26,7 @@ impl Refusal {
     pub(super) fn denial(self, caller: &Caller, need: Option<(Role, Resource<'_>)>) -> Denial {
         match self {
             Refusal::NotKnown => {
-                Error::new(Code::NotReady, "this peer is starting, and does not know the users yet").into()
+                Error::new(Code::NotReady, "this peer is starting or cut off, and does not know the users yet").into()
             }
             Refusal::NoUsersYet => unauthenticated(
                 "the grid has no users yet, and until then accepts only loopback and peer certificates",

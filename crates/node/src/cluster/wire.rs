@@ -47,6 +47,8 @@ pub mod kind {
     pub const WITNESS: u8 = 74;
     /// Is this origin of a watch token part of your history?
     pub const ORIGIN: u8 = 75;
+    /// The first user is about to be created.
+    pub const EXPECT_USERS: u8 = 76;
     /// Records, acknowledgements and watermarks of a pipeline.
     pub const PIPELINE_FRAME: u8 = 80;
     /// A client's requests to the leaders of a pipeline's partitions.

@@ -9,11 +9,13 @@ use crate::access::{Access, Metadata, Plan};
 use crate::admin::status::Status;
 use crate::cluster::directory::Directory;
 use crate::cluster::ports::Ports;
+use crate::cluster::wire::kind;
 use crate::routing::router::Router;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
-use keystead_base::error::Result;
-use keystead_base::types::GroupId;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::{GroupId, NodeId};
 use keystead_meta::MetaView;
+use keystead_net::peer::Lane;
 use keystead_security::access::Accounts;
 use std::io;
 use std::path::PathBuf;
@@ -22,6 +24,10 @@ use std::time::Duration;
 
 /// The copy's name in the data directory.
 pub(crate) const COPY_FILE: &str = "users";
+/// The name of the empty file that says that the first user has been announced.
+const EXPECTED_FILE: &str = "users-expected";
+/// How long a member may take to note the announcement.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a starting peer waits for its own member row before it asks the meta group directly.
 const MEMBER_ROW_WAIT: Duration = Duration::from_millis(500);
 /// How long it keeps asking while a majority of the meta group seems to be alive.
@@ -57,6 +63,37 @@ impl Metadata for UserMetadata {
         futures::future::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
+    async fn announce_first_user(&self) -> Result<Vec<NodeId>> {
+        let (view, directory) = (self.view(), self.store.directory());
+        let others = view.members.keys().filter(|node| **node != directory.me() && !view.removed.contains_key(node));
+        let told = others.map(|node| async move {
+            let (kind, payload) = (kind::EXPECT_USERS, bytes::Bytes::new());
+            let call = self.status.transport.call(*node, Lane::Request, GroupId::META, kind, payload, ANNOUNCE_TIMEOUT);
+            // Release 0.1.1 has users, but does not know this message.
+            let Some(error) = call.await.err().filter(|error| !error.what.starts_with("unknown message kind")) else {
+                return Ok(());
+            };
+            let (name, cause) = (directory.name_of(*node), error.brief());
+            let what = format!("every member must learn of the first user, but {name} has not: {cause}");
+            let remedy = "repair or remove it, and try again; the members that were told refuse requests for 30 s";
+            Err(Error::new(Code::ConditionFailed, what).remedy(remedy))
+        });
+        futures::future::try_join_all(told.collect::<Vec<_>>()).await?;
+        Ok(view.members.keys().copied().collect())
+    }
+
+    async fn note_expectation(&self, is_expected: bool) -> Result<()> {
+        let parts = &self.status.hosting.parts;
+        let (disk, path) = (parts.ports.disk.clone(), parts.data.join(EXPECTED_FILE));
+        let write = move || if is_expected { disk.write_atomically(&path, &[]) } else { disk.remove(&path) };
+        match run_on(&parts.ports.threads, ThreadKind::Backend, write).await? {
+            Err(error) if is_expected || error.kind() != io::ErrorKind::NotFound => {
+                Err(Error::new(Code::DiskFailed, format!("cannot change {EXPECTED_FILE}: {error}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     async fn catch_up(&self) -> Result<()> {
         self.store.catch_up().await.map_err(|error| self.router.for_clients(error))
     }
@@ -82,6 +119,12 @@ impl UserFollower {
     /// Runs until the future is dropped.
     pub(crate) async fn work(&self) {
         let mut saved = self.load().await;
+        if saved.is_none() && self.has_note().await {
+            tracing::warn!(
+                "the file {EXPECTED_FILE} announces a first user: this peer refuses requests until it has it"
+            );
+            self.access.set_expected(Some(Instant::now()));
+        }
         self.wait_for_current_metadata().await;
         let mut view = self.directory().watch_view();
         self.access.follow(&self.directory().view());
@@ -108,7 +151,14 @@ impl UserFollower {
                 }
             }
         };
-        futures::future::join(follow, keep).await;
+        futures::future::join3(follow, keep, self.access.settle_expectations()).await;
+    }
+
+    /// Whether the first user was announced before this start. A note that cannot be read counts.
+    async fn has_note(&self) -> bool {
+        let (disk, path) = (self.ports.disk.clone(), self.copy.with_file_name(EXPECTED_FILE));
+        let read = run_on(&self.ports.threads, ThreadKind::Backend, move || disk.read(&path)).await;
+        !read.is_ok_and(|read| read.is_err_and(|error| error.kind() == io::ErrorKind::NotFound))
     }
 
     /// Reads the copy, which only a peer that was in a grid before this start can have.

@@ -175,6 +175,7 @@ impl Node {
             recover: self.recover.clone(),
             pipelines: self.pipelines.clone(),
             redis: self.redis.clone(),
+            access: self.access.clone(),
         };
         let services = grpc::Services { routes, raw: Some(self.transport.service(Arc::new(calls))) };
         let (config, drain) = (self.settings.peer.grpc.clone(), self.drain.clone());

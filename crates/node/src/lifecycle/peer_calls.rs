@@ -57,6 +57,8 @@ pub struct PeerCalls {
     pub(crate) stats: Arc<crate::admin::stats::Stats>,
     /// Requests for Redis clients.
     pub(crate) redis: Arc<crate::redis::Peers>,
+    /// Learns that the first user is coming.
+    pub(crate) access: Arc<crate::access::Access>,
 }
 
 #[async_trait::async_trait]
@@ -141,6 +143,7 @@ impl PeerCalls {
             kind::RECOVER => self.recover.recover(true).await.map(|_| Bytes::new()),
             kind::PIPELINE_FRAME => self.pipelines.receive_frame(from.node, &frame.payload).map(|()| Bytes::new()),
             kind::PIPELINE_QUERY => self.pipelines.answer_query(&frame.payload).await,
+            kind::EXPECT_USERS => self.access.expect_users().await.map(|()| Bytes::new()),
             kind::REDIS => self.redis.answer(&frame.payload).await,
             kind::CANCEL => {
                 self.hosting.cancelled.insert(wire::decode(&frame.payload)?);
@@ -194,7 +197,7 @@ impl PeerCalls {
             tasks: Vec::new(),
             extra: Default::default(),
         };
-        self.meta_store.change(|view| Ok(((), meta::joined(view, &row)?))).await?;
+        self.access.before_announcement(self.meta_store.change(|view| Ok(((), meta::joined(view, &row)?)))).await?;
         if let Some(lost) = join.lost {
             self.meta_store
                 .change(|view| {

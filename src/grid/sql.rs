@@ -11,9 +11,10 @@ use crate::compute::{Registry, SQL_STEP};
 use crate::config::Limits;
 use crate::error::{Code, Error, Result};
 use crate::net::grpc::Routes;
-use crate::net::{ACCEPT_PAUSE, Listener, next_connection};
+use crate::net::{ACCEPT_PAUSE, Listener, Lobby, Seat, next_connection};
 use crate::node::{Node, Ports};
 use crate::stream::{self, Kinds};
+use futures::future::OptionFuture;
 use keystead_sql::functions::Functions;
 use keystead_sql::postgres::Server;
 use keystead_sql::session::{DEFAULT_MEMORY_BYTES, Engine, job};
@@ -108,9 +109,22 @@ impl Sql {
         let Ok(node) = self.host.node() else { return };
         let (server, access, acceptor) = (Server::new(self.engine.clone()), node.access.clone(), node.acceptor());
         clock::spawn(async move {
+            let lobby = Lobby::default();
             while let Some((io, from)) = stop.run_until_cancelled(next_connection(&mut *listener, "postgres")).await {
-                let login = Box::new(PostgresLogin::new(access.clone(), acceptor.clone(), from));
-                if let Err(error) = server.accept(Box::new(io), login, stop.clone().cancelled_owned()) {
+                // The server's own limit on logins is a little higher, and would close the new connection.
+                if lobby.is_full() && lobby.make_room() {
+                    clock::sleep(std::time::Duration::from_millis(1)).await;
+                }
+                let seat = access.has_sign_of_users().then(|| lobby.enter(&from));
+                let (evicted, stop) = (OptionFuture::from(seat.as_ref().map(Seat::closed)), stop.clone());
+                let ended = async move {
+                    tokio::select! {
+                        Some(()) = evicted => {}
+                        () = stop.cancelled() => {}
+                    }
+                };
+                let login = Box::new(PostgresLogin::new(access.clone(), acceptor.clone(), from, seat));
+                if let Err(error) = server.accept(Box::new(io), login, ended) {
                     tracing::warn!(%error, "a Postgres connection could not be served");
                     clock::sleep(ACCEPT_PAUSE).await;
                 }

@@ -10,9 +10,12 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::OptionFuture;
+use http::request::Parts;
 use hyper::body::{Frame, SizeHint};
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error};
+use keystead_net::Seat;
 use keystead_node::GridService;
 use keystead_node::access::Access;
 use keystead_wire::GRID_METADATA;
@@ -31,6 +34,7 @@ pub(super) struct Guard {
     permits: Arc<Semaphore>,
     /// Once users exist, health checks count apart, so that callers without a login cannot use up `permits`.
     health_permits: Arc<Semaphore>,
+    probe_permits: Arc<Semaphore>,
     most: usize,
 }
 
@@ -41,6 +45,7 @@ impl Guard {
             service,
             permits: Arc::new(Semaphore::new(limits.max_calls)),
             health_permits: Arc::new(Semaphore::new(limits.max_calls)),
+            probe_permits: Arc::new(Semaphore::new(limits.max_calls)),
             most: limits.max_calls,
         }
     }
@@ -77,24 +82,46 @@ async fn respond(guard: Guard, form: Form, request: Request, next: Next) -> Resp
     if let Err(error) = check_grid(&*guard.service, &request) {
         return wire::status(&error).into_http();
     }
-    let is_health = request.uri().path().starts_with("/grpc.health.v1.");
-    let counts_apart = is_health && guard.access.as_ref().is_some_and(|access| access.has_sign_of_users());
-    let permits = if counts_apart { &guard.health_permits } else { &guard.permits };
-    let Ok(permit) = permits.clone().try_acquire_owned() else {
-        return wire::status(&overloaded(guard.most, "calls in flight")).into_http();
-    };
     let (mut head, body) = request.into_parts();
-    match access::admit(guard.access.as_ref(), &mut head).await {
-        Ok(()) => {}
-        Err(denial) if denial.is_failed_login() => return wire::failed_login_status(&denial.error).into_http(),
-        Err(denial) => return wire::status(&denial.error).into_http(),
-    }
+    let permit = match permit(&guard, &mut head).await {
+        Ok(permit) => permit,
+        Err(refusal) => return refusal.into_http(),
+    };
     let response = next.run(Request::from_parts(head, body)).await;
     let refused = Status::from_header_map(response.headers()).and_then(|status| transport_error(&status));
     match refused {
         Some(error) => wire::status(&error).into_http(),
         None => response.map(|body| Body::new(Counted { body, form, _permit: permit })),
     }
+}
+
+/// Checks a call's caller, and returns what the call holds while it runs. Until its connection has logged in, a call
+/// counts only against that connection's few.
+async fn permit(guard: &Guard, head: &mut Parts) -> Result<OwnedSemaphorePermit, Status> {
+    let is_health = head.uri.path().starts_with("/grpc.health.v1.");
+    let counts_apart = is_health && guard.access.as_ref().is_some_and(|access| access.has_sign_of_users());
+    let permits = match counts_apart {
+        // Strangers' watches must not make the peer fail its probes.
+        true if head.uri.path().ends_with("/Check") => &guard.probe_permits,
+        true => &guard.health_permits,
+        false => &guard.permits,
+    };
+    let take = || permits.clone().try_acquire_owned();
+    let refusal = |_| wire::status(&overloaded(guard.most, "calls in flight"));
+    let seat = head.extensions.get::<Arc<Seat>>().filter(|_| !is_health).cloned();
+    let of_stranger = OptionFuture::from(seat.as_deref().map(Seat::call)).await.flatten();
+    let is_stranger = of_stranger.is_some();
+    let permit = of_stranger.map_or_else(take, Ok).map_err(refusal)?;
+    access::admit(guard.access.as_ref(), head).await.map_err(|denial| match denial.is_failed_login() {
+        true => wire::failed_login_status(&denial.error),
+        false => wire::status(&denial.error),
+    })?;
+    let Some(seat) = seat.filter(|_| is_stranger) else { return Ok(permit) };
+    // A stream is let in while the users are not known.
+    if guard.access.as_ref().is_none_or(|access| access.is_known()) {
+        seat.logged_in();
+    }
+    take().map_err(refusal)
 }
 
 /// Converts a status that tonic generated itself to a coded error; `None` for any other status.

@@ -7,6 +7,7 @@
 
 mod accept;
 pub mod grpc;
+mod lobby;
 pub mod membership;
 pub mod memory;
 pub mod peer;
@@ -14,6 +15,7 @@ mod tcp;
 mod tls;
 
 pub use accept::{ACCEPT_PAUSE, next_connection};
+pub use lobby::{Lobby, Seat};
 pub use tcp::{TcpFrom, TcpNetwork, open_files_limit};
 pub use tls::{Acceptor, ClientTls, Remote, TlsError, TlsMode, TlsNetwork, invalid_tls};
 

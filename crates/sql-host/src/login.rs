@@ -3,7 +3,7 @@
 use super::caller::sql_caller;
 use super::errors::of_statement;
 use keystead_base::error::{Code, Error, Retry};
-use keystead_net::{Acceptor, Remote};
+use keystead_net::{Acceptor, Remote, Seat};
 use keystead_node::access::{Access, Credentials, Denial, DenialKind, Origin, Scram};
 use keystead_sql::postgres::{Login, Method, Refusal, Socket};
 use keystead_sql::session;
@@ -24,6 +24,8 @@ pub struct PostgresLogin {
     remote: Remote,
     scram: Option<Scram>,
     token_user: Option<String>,
+    /// Given up when the login has ended, either way.
+    _seat: Option<Seat>,
 }
 
 fn refusal(Denial { kind, error }: Denial) -> Refusal {
@@ -42,8 +44,15 @@ fn needs_tls(what: &str) -> Refusal {
 }
 
 impl PostgresLogin {
-    pub fn new(access: Arc<Access>, acceptor: Acceptor, address: String) -> Self {
-        PostgresLogin { access, acceptor, remote: Remote::plaintext(address), scram: None, token_user: None }
+    pub fn new(access: Arc<Access>, acceptor: Acceptor, address: String, seat: Option<Seat>) -> Self {
+        PostgresLogin {
+            access,
+            acceptor,
+            remote: Remote::plaintext(address),
+            scram: None,
+            token_user: None,
+            _seat: seat,
+        }
     }
 
     fn origin(&self) -> Origin {

@@ -5,6 +5,6 @@ mod embedded;
 mod faults;
 mod first_user;
 mod harness;
-mod health;
+mod strangers;
 mod users;
 mod walk;

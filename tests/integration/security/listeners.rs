@@ -54,11 +54,18 @@ pub fn has(prerequisite: &str, program: &str, arguments: &[&str]) -> bool {
 impl Peer {
     /// Starts a grid of one without users, with TLS in this mode if one is given.
     pub fn start(tls_mode: Option<&str>) -> Peer {
+        Peer::with_limits(tls_mode, "")
+    }
+
+    /// The same, with these lines in the `[limits]` table.
+    pub fn with_limits(tls_mode: Option<&str>, limits: &str) -> Peer {
         let (directory, ports) = (tempfile::tempdir().expect("a directory"), free_ports(3).expect("ports"));
         let (endpoint, mut command) = (loopback(ports[0]), Command::new(PROGRAM));
         let data = directory.path().join("data");
         StartOptions { name: Some("n1"), listen: &endpoint, http: None, seeds: &[], data: &data }.apply(&mut command);
         command.current_dir(&directory).args(["--partitions", "2", "--audit-log", "audit.log"]);
+        std::fs::write(directory.path().join("config.toml"), format!("[limits]\n{limits}")).expect("written");
+        command.args(["--config", "config.toml"]);
         let files = directory.path().join("files");
         std::fs::create_dir(&files).expect("created");
         command.arg("--allow-files").arg(&files).env("KEYSTEAD_SAVEPOINT_DIR", files.join("savepoints"));

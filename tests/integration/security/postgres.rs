@@ -418,3 +418,14 @@ fn psycopg_loses_a_prepared_statement_and_a_stream_with_its_grant() {
     let output = child.wait_with_output().expect("ends");
     assert!(line == "ready\n" && output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+#[test]
+fn strangers_who_fill_the_listener_make_room_for_users() {
+    let peer = Peer::start(None);
+    let token = peer.secure();
+    let mut earlier = Client::with_token(&peer, &token);
+    // More than may be logging in at once.
+    let _strangers = Vec::from_iter((0..300).map(|_| Client::open(&peer)));
+    assert_eq!(Client::with_token(&peer, &token).rows("SELECT 1"), ["1"]);
+    assert_eq!(earlier.rows("SELECT 2"), ["2"]);
+}

@@ -236,3 +236,20 @@ fn redis_cli_uses_tls_and_plaintext_is_refused() {
         "a peer certificate is admin"
     );
 }
+
+#[test]
+fn strangers_who_fill_the_listener_make_room_for_users() {
+    let peer = Peer::with_limits(None, "max_connections = 16");
+    let token = peer.secure();
+    let mut earlier = Client::with_token(&peer, &token);
+    assert_eq!(earlier.error(&["ping"]), "");
+    let mut strangers = Vec::new();
+    for _ in 0..40 {
+        let mut stranger = Client::new(&peer);
+        assert_eq!(stranger.error(&["ping"]), NOAUTH);
+        strangers.push(stranger);
+    }
+    assert_eq!(Client::with_token(&peer, &token).error(&["ping"]), "");
+    assert_eq!(earlier.error(&["ping"]), "");
+    assert!(strangers[0].0.send(&["ping"]).and_then(|()| strangers[0].0.receive()).is_err(), "it was closed");
+}

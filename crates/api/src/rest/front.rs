@@ -104,6 +104,7 @@ async fn answer(site: Arc<Site>, connection: &Connection, target: Target, head: 
         }
         Target::Metrics => {
             session::check_metrics(&site, remote, &head.headers).await?;
+            connection.admit();
             Ok(reply::content(OPENMETRICS, site.node.metrics()))
         }
         Target::Asset(asset) => {
@@ -115,6 +116,7 @@ async fn answer(site: Arc<Site>, connection: &Connection, target: Target, head: 
                     }
                     other => other?,
                 };
+                connection.admit();
             }
             Ok(reply::content(asset.content_type, asset.body))
         }

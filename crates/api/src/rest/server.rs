@@ -9,10 +9,8 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use keystead_base::clock;
-use keystead_net::{BoxIo, Listener, Remote, next_connection, open_files_limit};
-use std::collections::VecDeque;
+use keystead_net::{BoxIo, Listener, Lobby, Remote, Seat, next_connection, open_files_limit};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -25,24 +23,16 @@ const MAX_HEAD_BYTES: usize = 128 << 10;
 /// The time for requests in flight at a shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
-/// What the accept loop knows of a connection.
-#[derive(Default)]
-struct Slot {
-    /// Cancelled to close the connection, and when it has closed.
-    closed: CancellationToken,
-    is_admitted: AtomicBool,
-}
-
 /// The connection that a request arrived on.
 pub(super) struct Connection {
     pub(super) remote: Remote,
-    slot: Arc<Slot>,
+    seat: Seat,
 }
 
 impl Connection {
     /// Records that a caller has been let in, so that the connection is not closed to make room for another.
     pub(super) fn admit(&self) {
-        self.slot.is_admitted.store(true, Relaxed);
+        self.seat.logged_in();
     }
 }
 
@@ -55,34 +45,31 @@ pub fn serve(listener: Box<dyn Listener>, site: Site, stop: CancellationToken) -
 async fn accept(mut listener: Box<dyn Listener>, site: Site, stop: CancellationToken) {
     let site = Arc::new(site);
     let most = open_files_limit().map_or(MAX_CONNECTIONS, |files| (files / 8).clamp(1, MAX_CONNECTIONS));
-    let mut open = VecDeque::<Arc<Slot>>::new();
+    // Each connection holds a clone of `open`.
+    let (lobby, open) = (Lobby::default(), Arc::new(()));
     while let Some((io, address)) = stop.run_until_cancelled(next_connection(&mut *listener, "http")).await {
-        open.retain(|slot| !slot.closed.is_cancelled());
-        if open.len() >= most {
-            // Otherwise strangers could hold every slot, and the peer would fail its probes.
-            let Some(oldest) = open.iter().find(|slot| !slot.is_admitted.load(Relaxed)) else {
-                tracing::debug!("closed an HTTP connection: the connection limit is reached");
-                continue;
-            };
-            oldest.closed.cancel();
+        // Strangers make room, or they could hold every place and the peer would fail its probes.
+        if Arc::strong_count(&open) > most && !lobby.make_room() {
+            tracing::debug!("closed an HTTP connection: the connection limit is reached");
+            continue;
         }
-        let slot = Arc::<Slot>::default();
-        open.push_back(slot.clone());
-        let served = Box::pin(serve_connection(site.clone(), io, address, slot.clone(), stop.clone()));
+        let (seat, counted) = (lobby.enter(&address), open.clone());
+        let evicted = Box::pin(seat.closed());
+        let served = Box::pin(serve_connection(site.clone(), io, address, seat, stop.clone()));
         clock::spawn(async move {
-            let _free = slot.closed.drop_guard_ref();
-            slot.closed.run_until_cancelled(served).await;
+            futures::future::select(evicted, served).await;
+            drop(counted);
         });
     }
 }
 
-async fn serve_connection(site: Arc<Site>, io: BoxIo, address: String, slot: Arc<Slot>, stop: CancellationToken) {
+async fn serve_connection(site: Arc<Site>, io: BoxIo, address: String, seat: Seat, stop: CancellationToken) {
     let (io, remote) = match stop.run_until_cancelled(site.acceptor.accept(io, address)).await {
         Some(Ok(accepted)) => accepted,
         Some(Err(error)) => return tracing::debug!(%error, "an HTTP connection ended before its first request"),
         None => return,
     };
-    let connection = Arc::new(Connection { remote, slot });
+    let connection = Arc::new(Connection { remote, seat });
     let respond = move |request: Request| front::respond(site.clone(), connection.clone(), request);
     let service = TowerToHyperService::new(Router::new().fallback(respond).layer(from_fn(crate::trace::http)));
     let mut builder = http1::Builder::new();

@@ -66,8 +66,8 @@ pub struct Limits {
     pub max_calls: usize,
     /// Streams and calls that one connection may have open; advertised to the client through HTTP/2. Default 1024.
     pub max_streams_per_connection: u32,
-    /// Client connections; further ones are refused. Peer connections have a separate reserve. Default 4096, and at
-    /// most half of the process's file descriptor limit.
+    /// Client connections; further ones are refused, or replace one that has not logged in. Peer connections have a
+    /// separate reserve. Default 4096, and at most half of the process's file descriptor limit.
     pub max_connections: usize,
     /// A client that reads no replies for this long loses its stream, in milliseconds. Default 30 s.
     pub slow_client_ms: u32,

@@ -2,7 +2,7 @@
 //! [`Remote`] to each, and rejects all calls with an error code on a connection that exceeds the connection limit or
 //! lacks TLS.
 
-use crate::Remote;
+use crate::{Remote, Seat};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use keystead_base::error::{Code, Error};
@@ -23,6 +23,7 @@ pub const CODE_METADATA: &str = "keystead-code";
 pub(super) struct Admission {
     routes: Routes,
     remote: Arc<Remote>,
+    seat: Option<Arc<Seat>>,
     /// If set, the answer to every call.
     refusal: Option<Arc<Error>>,
     admitted: Arc<AtomicU64>,
@@ -32,10 +33,10 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    pub(super) fn new(routes: Routes, remote: Remote, refusal: Option<Error>) -> Self {
+    pub(super) fn new(routes: Routes, remote: Remote, seat: Option<Arc<Seat>>, refusal: Option<Error>) -> Self {
         let (remote, refusal) = (Arc::new(remote), refusal.map(Arc::new));
         let unanswered = watch::Sender::new(());
-        Admission { routes, remote, refusal, admitted: Arc::default(), refused: Arc::default(), unanswered }
+        Admission { routes, remote, seat, refusal, admitted: Arc::default(), refused: Arc::default(), unanswered }
     }
 
     /// The number of requests that were admitted.
@@ -77,6 +78,9 @@ where
         }
         self.admitted.fetch_add(1, Ordering::Relaxed);
         request.extensions_mut().insert(Remote::clone(&self.remote));
+        if let Some(seat) = &self.seat {
+            request.extensions_mut().insert(seat.clone());
+        }
         let unanswered = self.unanswered.subscribe();
         self.routes.call(request).inspect(move |_| drop(unanswered)).boxed()
     }

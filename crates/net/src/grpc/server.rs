@@ -4,7 +4,8 @@
 use super::admission::{Admission, over_limit};
 use super::raw::{RawService, recognized};
 use super::{Drain, GatedIo, GrpcConfig, NodeExecutor};
-use crate::{Acceptor, BoxIo, Listener, next_connection};
+use crate::{Acceptor, BoxIo, Listener, Lobby, Seat, next_connection};
+use futures::future::OptionFuture;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -19,6 +20,8 @@ use tonic::service::Routes;
 
 /// Time for a connection beyond the limit to identify its protocol.
 const FIRST_CALL_OVER_LIMIT: Duration = Duration::from_secs(1);
+/// How long a new connection waits for the place of one that was closed for it.
+const ROOM_WAIT: Duration = Duration::from_millis(100);
 /// The largest accepted HTTP/2 frame, in bytes.
 const MAX_FRAME: u32 = 1 << 20;
 
@@ -61,10 +64,12 @@ pub async fn serve_with(
         shutdown.await;
         drain.begun.cancel();
     };
-    futures::future::join(begin, serve_until_drained(listener, acceptor, services.into(), config, drain.clone())).await;
+    let served = serve_until_drained(listener, acceptor, services.into(), config, drain.clone(), Box::new(|| false));
+    futures::future::join(begin, served).await;
 }
 
-/// As [`serve_with`], for an owner that waits for the clients to leave.
+/// As [`serve_with`], for an owner that waits for the clients to leave. While `needs_login`, each request of a new
+/// connection carries its [`Seat`] as an extension.
 #[doc(hidden)]
 pub async fn serve_until_drained(
     mut listener: Box<dyn Listener>,
@@ -72,6 +77,7 @@ pub async fn serve_until_drained(
     services: Services,
     config: GrpcConfig,
     drain: Drain,
+    needs_login: Box<dyn Fn() -> bool + Send + Sync>,
 ) {
     let ended = drain.ended.clone().drop_guard();
     let services = Services { routes: services.routes.prepare(), raw: services.raw };
@@ -84,17 +90,25 @@ pub async fn serve_until_drained(
             () = drain.begun.cancelled() => break,
             accepted = next_connection(&mut *listener, "grpc") => accepted,
         };
-        let Some(slot) = limiter.slot() else {
+        let Some(slot) = limiter.slot().await else {
             tracing::debug!("closed a connection: the connection limit is reached");
             continue;
         };
         let beyond = slot.is_reserved.then_some(config.max_connections);
         // Its shutdown begins only when the listener is closed, so that its client cannot connect again.
         let drain = (Drain { begun: stopping.clone(), ..drain.clone() }, client.clone());
-        let connection = serve_connection(accepted, acceptor.clone(), services.clone(), beyond, config.clone(), drain);
+        // Closing a reserved connection makes no room for clients, and it may be a peer's.
+        let seat = (needs_login() && !slot.is_reserved).then(|| Arc::new(limiter.lobby.enter(&accepted.1)));
+        let evicted = OptionFuture::from(seat.as_ref().map(|seat| seat.closed()));
+        let connection =
+            serve_connection((accepted, seat), acceptor.clone(), services.clone(), beyond, config.clone(), drain);
         let alive = alive.clone();
         clock::spawn(async move {
-            connection.await;
+            tokio::select! {
+                biased;
+                Some(()) = evicted => {}
+                () = connection => {}
+            }
             drop((slot, alive));
         });
     }
@@ -109,6 +123,7 @@ pub async fn serve_until_drained(
 struct ConnectionLimiter {
     any: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
+    lobby: Lobby,
 }
 
 struct ConnectionPermit {
@@ -121,11 +136,15 @@ impl ConnectionLimiter {
         ConnectionLimiter {
             any: Arc::new(Semaphore::new(config.max_connections)),
             reserved: Arc::new(Semaphore::new(config.reserved_connections)),
+            lobby: Lobby::default(),
         }
     }
 
-    /// Acquires a permit, falling back to the reserved ones; `None` when all are taken.
-    fn slot(&self) -> Option<ConnectionPermit> {
+    /// Acquires a permit, falling back to a stranger's and then to the reserved ones; `None` when all are taken.
+    async fn slot(&self) -> Option<ConnectionPermit> {
+        if self.any.available_permits() == 0 && self.lobby.make_room() {
+            drop(clock::timeout(ROOM_WAIT, self.any.acquire()).await);
+        }
         let of = |permits: &Arc<Semaphore>, is_reserved| {
             let permit = permits.clone().try_acquire_owned().ok()?;
             Some(ConnectionPermit { _permit: permit, is_reserved })
@@ -166,7 +185,7 @@ async fn out_of_time(admission: &Admission, grace: Duration, overtime: Duration)
 /// Serves a connection of any protocol. If `beyond` holds the exceeded limit, only a raw one is served. `client` is
 /// held for as long as it may be an HTTP/2 connection.
 async fn serve_connection(
-    (io, from): (BoxIo, String),
+    ((io, from), seat): ((BoxIo, String), Option<Arc<Seat>>),
     acceptor: Acceptor,
     services: Services,
     beyond: Option<usize>,
@@ -195,7 +214,10 @@ async fn serve_connection(
             drop(client);
             let mut served = match acceptor.refuse_peer(&remote) {
                 Some(error) => raw.refuse(io, error),
-                None => raw.serve(io),
+                None => {
+                    drop(seat);
+                    raw.serve(io)
+                }
             };
             tokio::select! {
                 biased;
@@ -205,7 +227,7 @@ async fn serve_connection(
         }
         Ok(Ok((io, remote, None))) => {
             let refusal = acceptor.refuse_client(&remote).or_else(|| beyond.map(over_limit));
-            serve_http(io, Admission::new(services.routes, remote, refusal), first_call, config, &drain).await;
+            serve_http(io, Admission::new(services.routes, remote, seat, refusal), first_call, config, &drain).await;
         }
         Ok(Err(error)) => tracing::trace!(%error, "a connection closed before its first request"),
         Err(clock::Elapsed) => tracing::trace!("closing a connection that sent no request"),

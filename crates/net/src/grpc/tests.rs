@@ -210,7 +210,14 @@ async fn a_drain_waits_for_unanswered_calls_and_keeps_raw_connections_meanwhile(
         let services = Services { routes: Routes::from(router), raw: Some(Arc::new(Echo)) };
         let (listener, stop) = (network.listen("m:0").await.unwrap(), tokio_util::sync::CancellationToken::new());
         let (address, drain) = (listener.local_addr(), Drain::new(&stop, overtime));
-        clock::spawn(serve_until_drained(listener, Default::default(), services, config.clone(), drain.clone()));
+        clock::spawn(serve_until_drained(
+            listener,
+            Default::default(),
+            services,
+            config.clone(),
+            drain.clone(),
+            Box::new(|| false),
+        ));
         let mut raw = echo(&network, &address).await.unwrap();
         let call = clock::spawn(get(channel(network.clone(), &address, &config).await.unwrap(), "/slow"));
         clock::sleep(Duration::from_secs(1)).await;

@@ -179,7 +179,16 @@ impl Node {
         };
         let services = grpc::Services { routes, raw: Some(self.transport.service(Arc::new(calls))) };
         let (config, drain) = (self.settings.peer.grpc.clone(), self.drain.clone());
-        self.keep(clock::spawn(grpc::serve_until_drained(listener, self.acceptor(), services, config, drain)));
+        let access = self.access.clone();
+        let needs_login = Box::new(move || !access.is_open());
+        self.keep(clock::spawn(grpc::serve_until_drained(
+            listener,
+            self.acceptor(),
+            services,
+            config,
+            drain,
+            needs_login,
+        )));
     }
 
     /// Applies this peer's TLS mode to accepted connections.

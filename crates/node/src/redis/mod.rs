@@ -19,7 +19,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::{MapSpec, redis, transaction};
 use keystead_meta::pipelines::activate;
-use keystead_net::{Listener, next_connection};
+use keystead_net::{Listener, Lobby, next_connection};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -57,12 +57,14 @@ pub fn serve(node: Arc<Node>, mut listener: Box<dyn Listener>, stop: Cancellatio
     let server = Arc::new(Server { node, port, started, connections, lanes, preparing, refreshed, run_id });
     clock::spawn(stop.clone().run_until_cancelled_owned(server.clone().keep_up()));
     clock::spawn(async move {
+        let lobby = Lobby::default();
         while let Some((mut io, from)) = stop.run_until_cancelled(next_connection(&mut *listener, "redis")).await {
-            if server.connections.load(Ordering::Relaxed) >= server.max_connections() {
+            if server.connections.load(Ordering::Relaxed) >= server.max_connections() && !lobby.make_room() {
                 let refusal = io.write_all(b"-ERR max number of clients reached\r\n");
                 let _ = clock::timeout(Duration::from_millis(10), refusal).await;
             } else {
-                connection::start(&server, io, from, stop.clone());
+                let seat = (!server.node.access.is_open()).then(|| lobby.enter(&from));
+                connection::start(&server, io, from, seat, stop.clone());
             }
         }
         server.node.redis.hub.close_all();

@@ -26,8 +26,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Connections that have not logged in yet. Further ones are closed.
-const MAX_STARTING: usize = 256;
+/// Connections that have not logged in yet. Further ones are closed. A peer with users makes room at 256 instead.
+const MAX_STARTING: usize = 272;
 /// For the TLS handshake and the login together. A JVM that has just started on a busy machine needs over 10 s.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// For the last error of a connection, whose client may have stopped reading.

@@ -7,9 +7,9 @@ use super::login::Login;
 use super::{DEADLINE, Server};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use futures::future::{AbortHandle, Abortable};
+use futures::future::{AbortHandle, Abortable, OptionFuture};
 use keystead_base::clock::{self, Instant};
-use keystead_net::{BoxIo, Remote};
+use keystead_net::{BoxIo, Remote, Seat};
 use keystead_resp::hub::Mailbox;
 use keystead_resp::parser::Parser;
 use keystead_resp::reply::Reply;
@@ -131,9 +131,9 @@ impl Drop for Counted {
 }
 
 /// Serves a connection in the background.
-pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: CancellationToken) {
-    let server = Counted::new(server);
-    clock::spawn(async move {
+pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, seat: Option<Seat>, stop: CancellationToken) {
+    let (server, evicted) = (Counted::new(server), OptionFuture::from(seat.as_ref().map(Seat::closed)));
+    let served = async move {
         // From its session on, a connection is closed through the hub.
         let Some(Some((io, remote))) = stop.run_until_cancelled(Box::pin(open(&server, io, from))).await else {
             return;
@@ -158,7 +158,14 @@ pub(super) fn start(server: &Arc<Server>, io: BoxIo, from: String, stop: Cancell
         };
         let session = Session::new(host, from, inbox);
         if !stop.is_cancelled() {
-            let _ = Abortable::new(serve(session), registration).await;
+            let _ = Abortable::new(serve(session, seat), registration).await;
+        }
+    };
+    clock::spawn(async move {
+        tokio::select! {
+            biased;
+            Some(()) = evicted => {}
+            () = served => {}
         }
     });
 }
@@ -184,10 +191,11 @@ async fn open(server: &Server, io: BoxIo, from: String) -> Option<(BoxIo, Remote
     None
 }
 
-async fn serve(mut session: Session<Connection>) {
+async fn serve(mut session: Session<Connection>, mut seat: Option<Seat>) {
     let (mut parser, mut requests, mut login_deadline) = (Parser::default(), Vec::new(), None);
     loop {
         parser.needs_login = session.host.login.is_needed();
+        seat.take_if(|_| !parser.needs_login);
         // Before the login commands run one by one, so that the limits end with the `AUTH` of a pipeline.
         let (most, read_ahead_bytes) =
             if parser.needs_login { (1, MAX_ANONYMOUS_INPUT_BYTES) } else { (ROUND_COMMANDS, MAX_INPUT_BYTES) };

@@ -110,11 +110,15 @@ pub enum Bug {
     OutboxNotRerouted,
     /// They leave out the changes of a map that it had yet to process.
     SkipBacklog,
+    /// Two peers that cannot reach each other look for no relay.
+    NeverRelay,
+    /// A leader takes the time from its own clock alone.
+    TrustOwnClock,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 51] = [
+    pub const ALL: [Bug; 53] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -166,6 +170,8 @@ impl Bug {
         Bug::OvertakeParent,
         Bug::OutboxNotRerouted,
         Bug::SkipBacklog,
+        Bug::NeverRelay,
+        Bug::TrustOwnClock,
     ];
 
     /// Its name on the command line.
@@ -222,6 +228,8 @@ impl Bug {
             Bug::OvertakeParent => "overtake-parent",
             Bug::OutboxNotRerouted => "outbox-not-rerouted",
             Bug::SkipBacklog => "skip-backlog",
+            Bug::NeverRelay => "never-relay",
+            Bug::TrustOwnClock => "trust-own-clock",
         }
     }
 
@@ -283,9 +291,17 @@ pub const fn is_view_frozen(_: &str) -> bool {
     false
 }
 
+/// Whether peers may look for a relay. Without one, a cut link stays cut.
+#[cfg(not(feature = "planted-bugs"))]
+#[doc(hidden)]
+#[inline(always)]
+pub const fn allows_relays() -> bool {
+    true
+}
+
 #[cfg(feature = "planted-bugs")]
 #[doc(hidden)]
-pub use repeats::{freeze_views, is_view_frozen, repeat_steps, repeated_step, slow_call};
+pub use repeats::{allow_relays, allows_relays, freeze_views, is_view_frozen, repeat_steps, repeated_step, slow_call};
 
 #[cfg(feature = "planted-bugs")]
 mod repeats {
@@ -295,6 +311,7 @@ mod repeats {
         /// The steps so far, if some are to be repeated. A simulation runs on one thread.
         static STEPS: Cell<Option<u64>> = const { Cell::new(None) };
         static CALLS: Cell<u64> = const { Cell::new(0) };
+        static RELAYS: Cell<bool> = const { Cell::new(true) };
         static FROZEN: RefCell<Vec<&'static str>> = const { RefCell::new(Vec::new()) };
     }
 
@@ -307,6 +324,16 @@ mod repeats {
     /// Whether the current task or script is to be slow. Some are while steps are repeated.
     pub fn slow_call() -> bool {
         STEPS.get().is_some() && CALLS.replace(CALLS.get() + 1) % 16 == 7
+    }
+
+    /// Lets this thread's peers look for relays, or not.
+    pub fn allow_relays(allows: bool) {
+        RELAYS.set(allows);
+    }
+
+    /// See [`allow_relays`].
+    pub fn allows_relays() -> bool {
+        RELAYS.get()
     }
 
     /// Names the peers that keep their copies of the metadata as they are.

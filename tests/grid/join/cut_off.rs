@@ -7,6 +7,7 @@ use keystead::net::{BoxIo, Listener, Network, TcpNetwork};
 use keystead::node::Ports;
 use keystead::types::WatchRequest;
 use std::io;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
 
 /// TCP, except that one address cannot be reached once the token is cancelled.
@@ -33,6 +34,34 @@ impl Network for Blocked {
     }
 }
 
+/// TCP, except that it relays nothing from n3 to one address: it closes a connection whose handshake has that name.
+struct NoRelay(String);
+
+#[async_trait::async_trait]
+impl Network for NoRelay {
+    async fn connect(&self, address: &str) -> io::Result<BoxIo> {
+        let mut socket = TcpNetwork.connect(address).await?;
+        if address != self.0 {
+            return Ok(socket);
+        }
+        let (near, mut far) = tokio::io::duplex(64 << 10);
+        clock::spawn(async move {
+            let mut first = Vec::with_capacity(4096);
+            far.read_buf(&mut first).await?;
+            if !first.windows(3).any(|name| name == b"\x02n3") {
+                socket.write_all(&first).await?;
+                tokio::io::copy_bidirectional(&mut far, &mut socket).await?;
+            }
+            io::Result::Ok(())
+        });
+        Ok(Box::new(near))
+    }
+
+    async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+        TcpNetwork.listen(address).await
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_move_to_a_peer_that_its_leader_cannot_reach_is_abandoned_and_then_completed_by_another() {
     let (listen, cut) = (addresses(&free_ports(4)), CancellationToken::new());
@@ -42,6 +71,8 @@ async fn a_move_to_a_peer_that_its_leader_cannot_reach_is_abandoned_and_then_com
         let mut ports = Ports::with_backend(Backend::Memory, None);
         if at == 2 {
             ports.network = Arc::new(Blocked(listen[3].clone(), cut.clone()));
+        } else {
+            ports.network = Arc::new(NoRelay(listen[3].clone()));
         }
         if at == 3 {
             let is_even = |all: &[PartitionInfo]| have_replicas(all, 3) && shares(all).1.len() == 3;

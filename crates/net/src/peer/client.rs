@@ -1,18 +1,18 @@
 //! The client side of one connection: sends request frames and matches responses by id.
 
+use super::PeerIdentity;
+use super::dial::Greeted;
 use super::error_codec::decode_error;
 use super::pack::{HeldBytes, Queued, batch};
-use super::positions::Positions;
 use super::stats::Stats;
-use super::wire::{Incoming, OPENING, Outgoing, halves};
-use super::{PeerConfig, PeerIdentity};
-use crate::TlsError;
-use crate::grpc::GatedIo;
+use super::transport::Context;
+use super::wire::{Incoming, Outgoing};
 use bytes::Bytes;
 use grid_proto::keystead::peer::v1::response_frame::Outcome;
 use grid_proto::keystead::peer::v1::{RequestFrame, Requests, ToCallee, ToCaller, to_callee, to_caller};
 use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::Result;
+use keystead_base::types::NodeId;
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
@@ -53,47 +53,29 @@ pub(super) struct Connection {
     pub(super) peer: PeerIdentity,
     /// The local identity sent in the handshake. The connection is not used after the identity changes.
     pub(super) greeted_as: PeerIdentity,
+    /// The peer that it goes through, if any. It is not used after the route changes.
+    pub(super) relay: Option<NodeId>,
     calls: Arc<Mutex<Calls>>,
     frames: mpsc::UnboundedSender<Queued<RequestFrame, HeldBytes>>,
     stop: CancellationToken,
     _stop_on_drop: DropGuard,
 }
 
-/// Parameters for opening a connection.
-pub(super) struct Opening {
-    pub(super) io: GatedIo,
-    pub(super) me: PeerIdentity,
-    /// The oldest protocol that the other side may speak.
-    pub(super) oldest: u32,
-    pub(super) stats: Arc<Stats>,
-    pub(super) positions: Arc<Positions>,
-    /// Called once when the connection ends without [`Connection::close`].
-    pub(super) on_lost: Box<dyn FnOnce(&PeerIdentity) + Send>,
-}
-
 impl Connection {
-    /// Performs the handshake on a new connection.
-    pub(super) async fn open(opening: Opening, config: &PeerConfig) -> Result<Connection> {
-        let Opening { io, me, oldest, stats, positions, on_lost } = opening;
-        let (mut inbound, mut outbound) = halves::<ToCaller>(io, OPENING);
-        let greeting = ToCallee { content: Some(to_callee::Content::Greeting(me.greeting())) };
-        let failed = |error| Error::new(Code::PeerUnreachable, format!("could not send the handshake: {error}"));
-        outbound.send(&greeting).await.map_err(failed)?;
-        let first = inbound.read().await;
-        if let Some(failure) = first.as_ref().and_then(|first| TlsError::within(first.as_ref().err()?)) {
-            return Err(Error::new(Code::PeerUnreachable, failure.what.clone()));
-        }
-        let peer = match first.and_then(io::Result::ok).map(|first| first.content) {
-            Some(Some(to_caller::Content::Greeting(greeting))) => me.accept_from(&greeting, oldest)?,
-            Some(Some(to_caller::Content::Refused(error))) => return Err(decode_error(&error)),
-            Some(_) => return Err(Error::new(Code::ProtocolMismatch, "the peer sent no handshake")),
-            None => return Err(Error::new(Code::PeerUnreachable, "the connection closed during the handshake")),
-        };
+    /// Starts to read and write. `on_lost` is called once when the connection ends without [`Connection::close`].
+    pub(super) fn start(
+        context: &Context,
+        greeted: Greeted,
+        relay: Option<NodeId>,
+        on_lost: impl FnOnce(&PeerIdentity) + Send + 'static,
+    ) -> Connection {
+        let Context { config, stats, positions, .. } = context;
+        let Greeted { mut inbound, mut outbound, me, peer, .. } = greeted;
         inbound.allow(config.grpc.max_message_bytes);
         (inbound.position, outbound.position) = (positions.slot(&peer), positions.own());
         let calls = Arc::<Mutex<Calls>>::default();
         let stop = CancellationToken::new();
-        let reader = Reader { calls: calls.clone(), stats, stop: stop.clone() };
+        let reader = Reader { calls: calls.clone(), stats: stats.clone(), stop: stop.clone() };
         let other = peer.clone();
         clock::spawn(async move {
             if reader.run(inbound).await == Ended::Lost {
@@ -103,7 +85,7 @@ impl Connection {
         let (frames, queue) = mpsc::unbounded_channel();
         clock::spawn(write(outbound, queue, config.pack_bytes, stop.clone()));
         let stop_on_drop = stop.clone().drop_guard();
-        Ok(Connection { peer, greeted_as: me, calls, frames, stop, _stop_on_drop: stop_on_drop })
+        Connection { peer, greeted_as: me, relay, calls, frames, stop, _stop_on_drop: stop_on_drop }
     }
 
     fn calls(&self) -> MutexGuard<'_, Calls> {

@@ -1,33 +1,22 @@
 //! One lane to one peer: its connection, reconnect backoff, and limits on in-flight calls.
 
 use super::alarms::FalseAlarms;
-use super::client::{CallEnd, Connection, Opening};
+use super::client::{CallEnd, Connection};
+use super::dial::{Failure, Target, dial};
+use super::link::{Epoch, Link};
 use super::pack::HeldBytes;
 use super::transport::Context;
-use super::{PeerEvent, PeerIdentity};
-use crate::grpc::GatedIo;
+use super::{Lane, PeerEvent, PeerIdentity};
 use bytes::Bytes;
 use grid_proto::keystead::peer::v1::RequestFrame;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
-use keystead_base::types::{Incarnation, NodeId};
+use keystead_base::types::Incarnation;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
-
-/// Multiplies the connect timeout. TLS adds a round trip and signatures, which take long between overloaded peers.
-const TLS_TIMEOUT_FACTOR: u32 = 3;
-
-/// The destination of a lane.
-#[derive(Clone, Debug)]
-pub(super) enum Target {
-    /// A node, at its current address.
-    Node(NodeId),
-    /// Any node at this address.
-    Address(Arc<str>),
-}
 
 /// The keepalive probe sent during a long call, and its interval.
 pub(super) struct Keepalive {
@@ -37,8 +26,10 @@ pub(super) struct Keepalive {
 
 enum State {
     Down,
-    /// Backing off after a failed attempt: the time of the next attempt, the backoff of later ones, and the error.
+    /// Backing off after a failed attempt: its epoch, the time of the next attempt, the backoff of later ones, and the
+    /// error.
     BackingOff {
+        epoch: Epoch,
         until: Instant,
         backoff: Backoff,
         error: Error,
@@ -52,14 +43,18 @@ enum State {
 #[derive(Default)]
 struct StallState {
     false_alarms: FalseAlarms,
-    /// When a stalled connection was abandoned, and the peer's incarnation then. Cleared on reconnect.
-    abandoned: Option<(Instant, Incarnation)>,
+    /// When a stalled connection was abandoned, after how long a silence, and the peer's incarnation then. Cleared on
+    /// reconnect.
+    abandoned: Option<(Instant, Duration, Incarnation)>,
 }
 
 /// A lane to a peer.
 pub(super) struct LaneSlot {
     context: Arc<Context>,
     target: Target,
+    link: Arc<Link>,
+    /// Whether its calls are answered at once, so that they measure the round trip.
+    is_measured: bool,
     state: Mutex<State>,
     stall_state: Mutex<StallState>,
     outstanding: AtomicUsize,
@@ -75,10 +70,13 @@ impl Drop for Outstanding<'_> {
 }
 
 impl LaneSlot {
-    pub(super) fn new(context: Arc<Context>, target: Target) -> Arc<Self> {
+    pub(super) fn new(context: Arc<Context>, target: Target, lane: Option<Lane>, link: Arc<Link>) -> Arc<Self> {
         Arc::new(LaneSlot {
             context,
+            // Calls to an address include joins, which take long.
+            is_measured: lane == Some(Lane::Control) && matches!(target, Target::Node(_)),
             target,
+            link,
             state: Mutex::new(State::Down),
             stall_state: Mutex::default(),
             outstanding: AtomicUsize::new(0),
@@ -132,10 +130,12 @@ impl LaneSlot {
 
     async fn call_while(
         self: &Arc<Self>,
-        frame: RequestFrame,
+        mut frame: RequestFrame,
         wait: Duration,
         keepalive: Option<Keepalive>,
     ) -> Result<(PeerIdentity, Bytes)> {
+        let wait = wait + self.link.allowance();
+        frame.deadline_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let deadline = Instant::now() + wait;
         let config = &self.context.config;
         let held_count = self.outstanding.fetch_add(1, Relaxed);
@@ -154,6 +154,7 @@ impl LaneSlot {
         self.context.stats.sent(frame.kind as u8, bytes);
         // Openraft drops a call when its own time is over, so this runs on drop as well.
         let _retire = RetireIfSilent { slot: self, connection: &connection };
+        let sent = self.is_measured.then(Instant::now);
         let ended = tokio::select! {
             biased;
             ended = connection.call(frame, held, deadline) => ended,
@@ -163,12 +164,19 @@ impl LaneSlot {
             }
         };
         match ended {
-            CallEnd::Responded(response) => response.map(|payload| (connection.peer.clone(), payload)),
+            CallEnd::Responded(response) => {
+                sent.into_iter().for_each(|sent| self.link.record_round_trip(sent.elapsed()));
+                response.map(|payload| (connection.peer.clone(), payload))
+            }
             CallEnd::NotSent => Err(self.error(Code::PeerUnreachable, "the connection has just ended")),
             CallEnd::Broken => {
                 Err(self.error(Code::OutcomeUnknown, "the connection broke before the response arrived"))
             }
             CallEnd::TimedOut => {
+                // Other responses arrive, so the peer is slow and not gone.
+                if self.is_measured && !connection.silent_for(wait / 2) {
+                    self.link.record_round_trip(wait);
+                }
                 self.retire_if_silent(&connection);
                 Err(self.error(Code::DeadlineExceeded, "no answer in time"))
             }
@@ -181,9 +189,10 @@ impl LaneSlot {
         loop {
             clock::sleep(every).await;
             let Some(held) = HeldBytes::take(&self.queued_bytes, frame.payload.len(), usize::MAX) else { return };
-            match connection.call(frame.clone(), held, Instant::now() + every).await {
+            let within = every + self.link.allowance();
+            match connection.call(frame.clone(), held, Instant::now() + within).await {
                 CallEnd::Responded(_) => {}
-                CallEnd::TimedOut if !connection.silent_for(every) => {}
+                CallEnd::TimedOut if !connection.silent_for(within) => {}
                 CallEnd::NotSent | CallEnd::Broken | CallEnd::TimedOut => return,
             }
         }
@@ -207,30 +216,36 @@ impl LaneSlot {
     }
 
     fn next_step(self: &Arc<Self>, me: &PeerIdentity) -> NextStep {
+        let epoch = self.link.epoch();
         let mut state = self.state();
         let mut backoff = Backoff::new(self.context.config.backoff_first, self.context.config.backoff_max);
         match &*state {
-            State::Up(connection) if !connection.ended() && connection.greeted_as == *me => {
+            State::Up(connection)
+                if !connection.ended() && connection.greeted_as == *me && connection.relay == epoch.relay =>
+            {
                 return NextStep::Use(connection.clone());
             }
             State::Connecting(attempt) => return NextStep::Wait(attempt.clone()),
+            State::BackingOff { epoch: tried, .. } if *tried != epoch => {}
             State::BackingOff { until, error, .. } if *until > Instant::now() => return NextStep::Fail(error.clone()),
             State::BackingOff { backoff: continued, .. } => backoff = *continued,
             State::Up(_) | State::Down => {}
         }
         let (done, attempt) = watch::channel(());
         *state = State::Connecting(attempt.clone());
-        let ending = AttemptEnding { slot: self.clone(), backoff, result: None, _done: done };
-        clock::spawn(connect(ending, me.clone()));
+        let ending = AttemptEnding { slot: self.clone(), epoch, backoff, result: None, _done: done };
+        clock::spawn(connect(ending));
         NextStep::Wait(attempt)
     }
 
     fn retire_if_silent(&self, connection: &Arc<Connection>) {
         let stalled = self.context.config.stall_after;
         // The first check almost always decides, which avoids the lock.
-        if !connection.silent_for(stalled)
-            || !connection.silent_for(stalled * self.stall_state().false_alarms.factor(Instant::now()))
-        {
+        if !connection.silent_for(stalled) {
+            return;
+        }
+        let silence = stalled * self.stall_state().false_alarms.factor(Instant::now()) + self.link.allowance();
+        if !connection.silent_for(silence) {
             return;
         }
         let mut state = self.state();
@@ -238,58 +253,14 @@ impl LaneSlot {
             tracing::debug!(target_peer = ?self.target, "abandoning a stalled connection");
             *state = State::Down;
             drop(state);
-            self.stall_state().abandoned = Some((Instant::now(), connection.peer.incarnation));
+            self.stall_state().abandoned = Some((Instant::now(), silence, connection.peer.incarnation));
             // Calls still waiting on it keep their own deadlines; it ends with the last of them.
             self.context.notify(PeerEvent::Lost(connection.peer.node));
         }
     }
 
     fn error(&self, code: Code, what: &str) -> Error {
-        Error::new(code, what).at(self.place())
-    }
-
-    fn place(&self) -> String {
-        match &self.target {
-            Target::Node(node) => format!("peer {node}"),
-            Target::Address(address) => address.to_string(),
-        }
-    }
-
-    async fn try_connect(&self, me: PeerIdentity) -> Result<Connection> {
-        let address: Arc<str> = match &self.target {
-            Target::Address(address) => address.clone(),
-            Target::Node(node) => match self.context.addresses.address_of(*node) {
-                Some(address) => address.into(),
-                None => return Err(self.error(Code::PeerUnreachable, "the peer's address is unknown")),
-            },
-        };
-        let config = &self.context.config;
-        let io = self.context.network.connect(&address).await;
-        let io =
-            io.map_err(|error| Error::new(Code::PeerUnreachable, format!("no connection: {error}")).at(&*address))?;
-        let context = self.context.clone();
-        let on_lost = Box::new(move |peer: &PeerIdentity| context.notify(PeerEvent::Broke(peer.node)));
-        let connection = Connection::open(
-            Opening {
-                io: GatedIo::new(io),
-                me,
-                oldest: self.context.oldest(),
-                stats: self.context.stats.clone(),
-                positions: self.context.positions.clone(),
-                on_lost,
-            },
-            config,
-        )
-        .await
-        .map_err(|error| if error.place.is_empty() { error.at(&*address) } else { error })?;
-        match self.target {
-            Target::Node(node) if node != connection.peer.node => {
-                connection.close();
-                let what = format!("peer {} answers at {address}", connection.peer.node);
-                Err(self.error(Code::PeerUnreachable, &what))
-            }
-            _ => Ok(connection),
-        }
+        self.target.error(code, what)
     }
 }
 
@@ -313,6 +284,7 @@ impl Drop for RetireIfSilent<'_> {
 /// Records the outcome of a connection attempt, even if its task is cancelled, and wakes the waiters.
 struct AttemptEnding {
     slot: Arc<LaneSlot>,
+    epoch: Epoch,
     backoff: Backoff,
     result: Option<Result<Connection>>,
     _done: watch::Sender<()>,
@@ -324,10 +296,13 @@ impl Drop for AttemptEnding {
         let (state, event) = match result {
             Ok(connection) => {
                 let mut stall_state = self.slot.stall_state();
-                if let Some((abandoned, known_incarnation)) = stall_state.abandoned.take()
+                if let Some((abandoned, silence, known_incarnation)) = stall_state.abandoned.take()
                     && known_incarnation == connection.peer.incarnation
+                    && stall_state.false_alarms.was_there(abandoned, Instant::now())
+                    && self.slot.is_measured
                 {
-                    stall_state.false_alarms.was_there(abandoned, Instant::now());
+                    // Calls that time out give no sample, so the timeouts would never grow.
+                    self.slot.link.record_round_trip(silence);
                 }
                 drop(stall_state);
                 let event = PeerEvent::Connected(connection.peer.node, connection.peer.incarnation);
@@ -340,7 +315,7 @@ impl Drop for AttemptEnding {
                     Target::Address(_) => None,
                 };
                 let until = Instant::now() + self.backoff.next_delay();
-                (State::BackingOff { until, backoff: self.backoff, error }, event)
+                (State::BackingOff { epoch: self.epoch, until, backoff: self.backoff, error }, event)
             }
         };
         *self.slot.state() = state;
@@ -351,12 +326,21 @@ impl Drop for AttemptEnding {
 }
 
 /// Runs as its own task, so that a caller's short deadline does not cancel an attempt that the next caller needs.
-async fn connect(mut ending: AttemptEnding, me: PeerIdentity) {
-    let slot = ending.slot.clone();
-    let factor = if slot.context.network.acceptor().has_tls() { TLS_TIMEOUT_FACTOR } else { 1 };
-    let attempt = clock::timeout(slot.context.config.connect_timeout * factor, slot.try_connect(me)).await;
-    ending.result =
-        Some(attempt.unwrap_or_else(|clock::Elapsed| {
-            Err(slot.error(Code::PeerUnreachable, "connection and handshake timed out"))
-        }));
+async fn connect(mut ending: AttemptEnding) {
+    let (slot, relay) = (ending.slot.clone(), ending.epoch.relay);
+    let LaneSlot { context, target, link, .. } = &*slot;
+    ending.result = Some(match dial(context, target, relay, link.allowance()).await {
+        Ok(greeted) => {
+            link.connected(greeted.round_trip);
+            // The end of a relayed connection may be the relay's doing.
+            let (told, event) = (context.clone(), if relay.is_some() { PeerEvent::Lost } else { PeerEvent::Broke });
+            Ok(Connection::start(context, greeted, relay, move |peer| told.notify(event(peer.node))))
+        }
+        Err(Failure { error, is_cut }) => {
+            if let (true, Target::Node(node)) = (is_cut, target) {
+                link.failed(context, *node, relay);
+            }
+            Err(*error)
+        }
+    });
 }

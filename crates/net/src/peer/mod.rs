@@ -5,18 +5,24 @@
 //! `PeerUnreachable` (not delivered), `DeadlineExceeded` and `OutcomeUnknown` (possibly delivered). Lanes are separate
 //! connections, so that a snapshot never delays a heartbeat. This module never inspects payloads and never retries.
 //!
+//! A call's timeout is meant for a fast network. The transport adds twice the worst recent round trip to that peer.
+//!
 //! Frames of one lane arrive in order, but each is handled in its own task. A caller that needs ordering keeps one call
 //! outstanding at a time, as the Raft adapter does for appends.
 
 mod alarms;
 mod client;
+mod dial;
 mod error_codec;
 #[cfg(test)]
 mod fuzz;
 mod identity;
 mod lane;
+mod link;
 mod pack;
 mod positions;
+mod relay;
+mod round_trips;
 mod server;
 mod stats;
 mod transport;
@@ -25,6 +31,7 @@ mod wire;
 pub use alarms::FalseAlarms;
 pub use error_codec::{decode_error, encode_error};
 pub use identity::{PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity};
+pub use relay::RELAY;
 pub use server::PeerService;
 pub use stats::KindStats;
 pub use transport::PeerTransport;
@@ -93,6 +100,11 @@ pub trait PeerHandler: Send + Sync + 'static {
 pub trait AddressBook: Send + Sync + 'static {
     /// The `host:port` of a node; looked up for each new connection.
     fn address_of(&self, node: NodeId) -> Option<String>;
+
+    /// The nodes that may relay to one that cannot be reached, best first. Empty if it is dead, and by default.
+    fn relays_to(&self, _node: NodeId) -> Vec<NodeId> {
+        Vec::new()
+    }
 }
 
 /// A connection event, used only as a hint for failure detection.
@@ -111,7 +123,7 @@ pub enum PeerEvent {
 pub struct PeerConfig {
     /// The connections' own settings.
     pub grpc: GrpcConfig,
-    /// Timeout for connecting, including the handshake. Default 1 s.
+    /// Timeout for connecting, and then for the handshake. Default 1 s.
     pub connect_timeout: Duration,
     /// The backoff after a first failed attempt; it doubles with each further one. Default 100 ms.
     pub backoff_first: Duration,

@@ -2,6 +2,7 @@
 
 use super::error_codec::encode_error;
 use super::pack::{Queued, batch};
+use super::relay::{self, RELAY};
 use super::transport::Context;
 use super::wire::{Incoming, OPENING, Outgoing, halves};
 use super::{IncomingFrame, PeerEvent, PeerHandler, PeerIdentity};
@@ -82,9 +83,17 @@ impl RawService for PeerService {
                     permits: Arc::new(Semaphore::new(self.context.config.max_handlers)),
                     group_counts: Arc::default(),
                 };
-                if session.run(&mut inbound).await == Ended::Locally {
-                    // In-flight calls still get their responses.
-                    drop(writing.await);
+                let (handler, from) = (session.handler.clone(), session.from.clone());
+                let ended = session.run(&mut inbound).await;
+                // In-flight calls still get their responses.
+                if ended != Ended::Remotely
+                    && let Ok(Some(outbound)) = writing.await
+                {
+                    if let Ended::ForRelay(request) = ended {
+                        let permit = handle(handler, from, request.clone(), None).await;
+                        return relay::serve(&self.context, request, permit, (inbound, outbound)).await;
+                    }
+                    outbound.close().await;
                 }
             }
             (Ok(_), Err(error)) => tracing::debug!(%error, "a peer disconnected during the handshake"),
@@ -113,19 +122,17 @@ impl RawService for PeerService {
     }
 }
 
-/// Sends responses until the queue closes or a write fails.
+/// Sends responses until the queue closes, and returns the write half. `None` if a write fails.
 async fn write(
     mut outbound: Outgoing,
     mut queue: mpsc::UnboundedReceiver<Queued<ResponseFrame, OwnedSemaphorePermit>>,
     pack_bytes: usize,
-) {
+) -> Option<Outgoing> {
     while let Some(frames) = batch(&mut queue, pack_bytes).await {
         let responses = ToCaller { content: Some(to_caller::Content::Responses(Responses { frames })) };
-        if outbound.send(&responses).await.is_err() {
-            return;
-        }
+        outbound.send(&responses).await.ok()?;
     }
-    outbound.close().await;
+    Some(outbound)
 }
 
 /// One peer's connection.
@@ -143,11 +150,13 @@ struct Session {
     group_counts: Arc<GroupCounts>,
 }
 
-/// The side that closed a connection.
-#[derive(Clone, Copy, PartialEq)]
+/// How a session ended.
+#[derive(PartialEq)]
 enum Ended {
     Locally,
     Remotely,
+    /// Its first frame asks for a relay.
+    ForRelay(RequestFrame),
 }
 
 /// How many calls are being handled, by group.
@@ -193,6 +202,7 @@ impl Session {
                 () = self.outbox.closed() => Ended::Remotely,
             }
         });
+        let mut is_used = false;
         let ended = loop {
             let message = tokio::select! {
                 biased;
@@ -206,6 +216,13 @@ impl Session {
             if self.protocol < self.context.oldest() {
                 break Ended::Locally;
             }
+            if let [first] = &requests.frames[..]
+                && first.kind == u32::from(RELAY)
+                && !is_used
+            {
+                break Ended::ForRelay(first.clone());
+            }
+            is_used = true;
             for frame in requests.frames {
                 self.take(frame).await;
             }
@@ -214,7 +231,8 @@ impl Session {
                 break Ended::Locally;
             }
         };
-        if ended == Ended::Remotely {
+        // A connection without calls only tested a route.
+        if ended == Ended::Remotely && is_used {
             self.context.notify(PeerEvent::Lost(self.from.node));
         }
         ended

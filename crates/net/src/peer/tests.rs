@@ -1,5 +1,7 @@
 //! Two and more transports over loopback TCP and over a network in memory with faults.
 
+mod routes;
+
 use super::*;
 use crate::memory::MemoryNetwork;
 use crate::{Network, TcpNetwork, grpc};
@@ -29,6 +31,8 @@ impl PeerHandler for Handler {
     async fn handle(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
         match frame.kind {
             ECHO => Ok(frame.payload),
+            RELAY if from.grid.is_some() => Ok(Bytes::new()),
+            RELAY => Err(Error::new(Code::ForeignGrid, "no member")),
             NEVER => std::future::pending().await,
             FAIL => Err(Error::new(Code::NotLeader, "not here").at("there").leader("n9:1")),
             WHO => Ok(format!("{} {:?} {}", from.node, from.grid, frame.group).into()),
@@ -55,6 +59,11 @@ impl Book {
 impl AddressBook for Book {
     fn address_of(&self, node: NodeId) -> Option<String> {
         self.0.lock().expect("lock").get(&node).cloned()
+    }
+
+    fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
+        let is_relay = |other: &NodeId| *other != node && other.0 >= routes::FIRST_RELAY;
+        self.0.lock().expect("lock").keys().copied().filter(is_relay).collect()
     }
 }
 

@@ -1,6 +1,8 @@
 //! The transport: dispatches each call to its lane.
 
-use super::lane::{Keepalive, LaneSlot, Target};
+use super::dial::Target;
+use super::lane::{Keepalive, LaneSlot};
+use super::link::Link;
 use super::positions::Positions;
 use super::server::PeerService;
 use super::stats::Stats;
@@ -50,6 +52,7 @@ struct Slots {
     /// Without a lane: the connection of pipelines.
     nodes: BTreeMap<(NodeId, Option<Lane>), Arc<LaneSlot>>,
     addresses: BTreeMap<(Arc<str>, Lane), Arc<LaneSlot>>,
+    links: BTreeMap<NodeId, Arc<Link>>,
 }
 
 /// Calls to other peers; see the module.
@@ -88,8 +91,11 @@ impl PeerTransport {
     }
 
     fn slot_of_node(&self, node: NodeId, lane: impl Into<Option<Lane>>) -> Arc<LaneSlot> {
-        let new = || LaneSlot::new(self.context.clone(), Target::Node(node));
-        self.slots().nodes.entry((node, lane.into())).or_insert_with(new).clone()
+        let (lane, mut slots) = (lane.into(), self.slots());
+        let Slots { nodes, links, .. } = &mut *slots;
+        let new =
+            || LaneSlot::new(self.context.clone(), Target::Node(node), lane, links.entry(node).or_default().clone());
+        nodes.entry((node, lane)).or_insert_with(new).clone()
     }
 
     fn slot_of_address(&self, address: &str, lane: Lane) -> Arc<LaneSlot> {
@@ -98,7 +104,7 @@ impl PeerTransport {
         if slots.addresses.len() >= self.context.config.max_addresses {
             slots.addresses.retain(|key, slot| key.0 == address || !slot.idle());
         }
-        let new = || LaneSlot::new(self.context.clone(), Target::Address(address.clone()));
+        let new = || LaneSlot::new(self.context.clone(), Target::Address(address.clone()), Some(lane), Arc::default());
         slots.addresses.entry((address.clone(), lane)).or_insert_with(new).clone()
     }
 
@@ -191,7 +197,24 @@ impl PeerTransport {
         for slot in self.lanes(node) {
             slot.disconnect();
         }
-        self.slots().nodes.retain(|key, _| key.0 != node);
+        let mut slots = self.slots();
+        slots.nodes.retain(|key, _| key.0 != node);
+        slots.links.remove(&node);
+    }
+
+    /// The usual round trip to a node; zero until it has been called.
+    pub fn round_trip(&self, node: NodeId) -> Duration {
+        self.slots().links.get(&node).map_or(Duration::ZERO, |link| link.usual_round_trip())
+    }
+
+    /// Records how long a call took that the node answers at once. It keeps a link without control calls measured.
+    pub fn record_round_trip(&self, node: NodeId, took: Duration) {
+        self.slots().links.get(&node).into_iter().for_each(|link| link.record_round_trip(took));
+    }
+
+    /// The nodes that are reached through a relay, each with that relay.
+    pub fn relayed(&self) -> Vec<(NodeId, NodeId)> {
+        self.slots().links.iter().filter_map(|(node, link)| Some((*node, link.relay()?))).collect()
     }
 
     fn lanes(&self, node: NodeId) -> Vec<Arc<LaneSlot>> {

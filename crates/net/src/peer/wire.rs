@@ -52,6 +52,11 @@ pub(super) fn halves<M>(io: GatedIo, opening: &[u8]) -> (Incoming<M>, Outgoing) 
     (incoming, Outgoing { io: writing, buffer: BytesMut::from(opening), position: None })
 }
 
+/// The connection that two halves came from; `None` if data was read that no message has used.
+pub(super) fn reunite<M>(incoming: Incoming<M>, outgoing: Outgoing) -> Option<GatedIo> {
+    incoming.frames.read_buffer().is_empty().then(|| incoming.frames.into_inner().unsplit(outgoing.io))
+}
+
 impl<M: Message + Default> Incoming<M> {
     /// Sets the maximum message size.
     pub(super) fn allow(&mut self, bytes: usize) {

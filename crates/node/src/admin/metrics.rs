@@ -99,9 +99,11 @@ fn readings(node: &Node) -> Vec<Reading> {
     let commit_p99 = |at: usize| node.throttle.p99[at].load(Relaxed);
     let moving = view.placement.values().filter(|placed| placed.row.is_moving()).count() as u64;
     let unbuilt: usize = partitions().map(|(_, hosted)| Index::building(&hosted.state).len()).sum();
+    let relayed = node.hosting.parts.transport.relayed().len() as u64;
     vec![
         ("ready", "1 when the peer is ready to serve", u64::from(node.ready().is_ok()), false),
         ("members", "Members listed in the cluster metadata", view.members.len() as u64, false),
+        ("links_relayed", "Peers that are reached only through a relay", relayed, false),
         ("moves_under_way", "Partitions whose replicas are being replaced", moving, false),
         ("moves_begun", "Moves started by this peer as the meta group's leader", movement.begun.load(Relaxed), true),
         ("moves_ended", "Moves completed by this peer as the partition's leader", movement.ended.load(Relaxed), true),

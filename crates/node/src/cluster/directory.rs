@@ -4,7 +4,7 @@
 use super::identity::Identity;
 use crate::replicas::rollback::History;
 use keystead_base::error::{Code, Error};
-use keystead_base::planted::{Bug, planted};
+use keystead_base::planted::{Bug, allows_relays, planted};
 use keystead_base::types::transaction::{Task, Transaction};
 use keystead_base::types::{
     Command, GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Operation, ReplicaId, ValueCodec,
@@ -320,6 +320,24 @@ impl AddressBook for Directory {
         let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
         let founders = identity.record.iter().flat_map(|record| &record.founders);
         founders.into_iter().find(|founder| founder.node == node).map(|founder| founder.address.clone())
+    }
+
+    fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
+        let (me, live, view) = (self.me(), self.live(), self.view());
+        if !live.contains_key(&node) || view.removed.contains_key(&node) || planted(Bug::NeverRelay) || !allows_relays()
+        {
+            return Vec::new();
+        }
+        let grid = self.greeting().grid;
+        // A released peer refuses, and then takes the closed connection for a sign that this one has failed.
+        let is_released = |other| view.member(other).is_some() && !view.has_version(other, TABLES_VERSION);
+        let may_relay =
+            |other: &&NodeId| ![me, node].contains(other) && !view.removed.contains_key(other) && !is_released(**other);
+        let peers = live.iter().filter(|(_, peer)| grid.is_some() && peer.grid == grid);
+        let mut relays: Vec<NodeId> = peers.map(|(other, _)| other).filter(may_relay).copied().collect();
+        // Each pair of peers prefers another relay.
+        relays.sort_by_key(|relay| relay.0 ^ me.0 ^ node.0);
+        relays
     }
 }
 

@@ -19,7 +19,7 @@ use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, Incarnation};
 use keystead_meta::{self as meta, BootstrapRecord, MemberRow};
-use keystead_net::peer::{IncomingFrame, PeerHandler, PeerIdentity};
+use keystead_net::peer::{IncomingFrame, PeerHandler, PeerIdentity, RELAY};
 use keystead_raft::{answer_questions, network};
 use keystead_runtime::Runtime;
 use std::sync::Arc;
@@ -117,6 +117,7 @@ impl PeerCalls {
     /// Handles all messages other than Raft's.
     async fn answer_for_node(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
         match frame.kind {
+            RELAY => Ok(Bytes::new()),
             kind::HELLO => wire::encode(&self.bootstrap.hello()),
             kind::RECORD => {
                 self.bootstrap.acknowledge(BootstrapRecord::decode(&frame.payload)?).await?;

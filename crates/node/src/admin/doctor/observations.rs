@@ -52,6 +52,9 @@ pub struct PeerReport {
     /// Its data directory is an older copy, and some replicas have not been replaced yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rebuilding: bool,
+    /// The peers that it reaches only through a relay, each with that relay.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub relayed: Vec<(NodeId, NodeId)>,
     /// The maps with an index that a partition which it leads is still building.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub indexing: BTreeSet<String>,
@@ -241,6 +244,7 @@ mod tests {
             stuck_moves: vec![lasting],
             away: vec![Ongoing { what: NodeId(2), for_ms: 22 }],
             rebuilding: false,
+            relayed: Vec::new(),
         };
         let bytes = wire::encode(&report).expect("encodes");
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -126,7 +126,7 @@ impl Router {
                 let span = spans::attempt("forward", Kind::Client, group, request);
                 let answer = tokio::select! {
                     biased;
-                    answer = self.forward(node, group, request, left.min(tries.time()), &span) => answer,
+                    answer = self.forward(node, group, request, left.min(tries.time()), left, &span) => answer,
                     () = self.leader_changed(group, node) => {
                         Err(Error::new(Code::OutcomeUnknown, "leadership changed during the request").at(group_name(group)))
                     }
@@ -212,6 +212,7 @@ impl Router {
         group: GroupId,
         request: &Command,
         time: Duration,
+        left: Duration,
         span: &Span,
     ) -> Result<Reply> {
         self.forwarded.fetch_add(1, Ordering::Relaxed);
@@ -222,7 +223,11 @@ impl Router {
         let kind = if reads_entries && group != GroupId::META { kind::FORWARD_READ } else { kind::FORWARD };
         let payload = wire::encode(&TracedForward { request, hops: 1, traceparent: self.trace_context(node, span) })?;
         let transport = &self.hosting.parts.transport;
-        let answer = transport.call(node, Lane::Request, group, kind, payload, time).await;
+        // The transport extends the time on a slow link, but the request's deadline stands. On a fast link the slack
+        // lets the transport name the cause.
+        let call = transport.call(node, Lane::Request, group, kind, payload, time);
+        let late = |_| Err(Error::new(Code::DeadlineExceeded, "no answer in time").at(format!("peer {node}")));
+        let answer = clock::timeout(left + Duration::from_millis(50), call).await.unwrap_or_else(late);
         if answer.is_err() {
             // If the group is parked here, its leader may have failed, regardless of gossip.
             self.hosting.suspect(group);

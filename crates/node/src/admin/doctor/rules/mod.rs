@@ -27,6 +27,7 @@ const RULES: &[Rule] = &[
     peers::unreachable,
     peers::silent,
     peers::unseen_by_gossip,
+    peers::cut_links,
     disks::full,
     disks::slow,
     peers::wrong_clock,

@@ -2,7 +2,7 @@
 
 use super::{bytes, counted, duration};
 use crate::admin::doctor::observations::{GridObservations, PeerObservations, PeerReport};
-use keystead_base::types::MAX_AHEAD_MS;
+use keystead_base::types::{MAX_AHEAD_MS, NodeId};
 use keystead_meta::MemberIntent;
 use keystead_wire::report::{Finding, Severity};
 
@@ -86,6 +86,19 @@ pub(super) fn unseen_by_gossip(observations: &GridObservations) -> Vec<Finding> 
         Finding::new(Severity::Warning, "unheard", what, remedy)
     };
     observations.peers.iter().filter(is_unseen).map(finding).collect()
+}
+
+pub(super) fn cut_links(observations: &GridObservations) -> Vec<Finding> {
+    let peer_of = |node| observations.peers.iter().find(|peer| peer.node == node);
+    let links = observations.reports().flat_map(|(from, report)| report.relayed.iter().map(move |link| (from, link)));
+    let finding = |(from, (to, relay)): (&PeerObservations, &(NodeId, NodeId))| {
+        let (to, relay) = (peer_of(*to)?, peer_of(*relay)?);
+        let what = format!("{} cannot connect to {} ({})", from.name, to.name, to.address);
+        let remedy = "check the firewalls and routes between the two; the relay ends when the link is back";
+        let found = Finding::new(Severity::Warning, "cut_link", what, remedy);
+        Some(found.shown_by(format!("{} relays the traffic, and the link is lost if no other peer can", relay.name)))
+    };
+    links.filter_map(finding).collect()
 }
 
 pub(super) fn wrong_clock(observations: &GridObservations) -> Vec<Finding> {

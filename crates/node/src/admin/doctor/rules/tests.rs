@@ -90,6 +90,12 @@ fn a_healthy_grid_has_no_findings() {
 }
 
 #[test]
+fn a_cut_link_is_named_with_its_relay() {
+    let cut = |observations: &mut GridObservations| report(observations, 1).relayed.push((NodeId(2), NodeId(3)));
+    check("cut", cut, &[(Warning, "cut_link", &["n1 cannot connect to n2 (a:2)", "n3 relays"])]);
+}
+
+#[test]
 fn a_change_of_the_partition_count() {
     let begin = |observations: &mut GridObservations| {
         let state = &mut observations.partitioning;

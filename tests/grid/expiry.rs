@@ -207,14 +207,16 @@ async fn a_leader_with_a_slow_clock_shows_nothing_again_and_hides_nothing_early(
             .any(|(first, at, _)| *first == explained.first_slot && at == peer.address())
     });
     let leader = leader.expect("a peer leads it");
-    // Advance only the leader's clock, which alone decides expiry.
-    clocks[leader].pass(3_000);
+    clocks.iter().for_each(|clock| clock.pass(3_000));
     assert_eq!(text(&client, "cache", "{x}old").await, None);
     client.put("cache", "{x}new", Value::utf8("2")).await.expect("puts");
     let survivor = (leader + 1) % 3;
     let client = peers[survivor].client().await.expect("connects");
-    peers.remove(leader).shutdown().await;
     // The next leader's clock is three seconds behind the partition's time.
+    for clock in &clocks {
+        clock.0.fetch_sub(3_000, Ordering::SeqCst);
+    }
+    peers.remove(leader).shutdown().await;
     assert_eq!(text(&client, "cache", "{x}old").await, None, "shown again");
     assert_eq!(text(&client, "cache", "{x}new").await.as_deref(), Some("2"));
     for clock in &clocks {

@@ -161,8 +161,15 @@ fn node_message() {
     let (transfers, copy_rate) =
         (vec![TransferReport { group: GroupId(1), replica: 2, bytes: 3, of: 4, ms: 5 }], Some(6));
     let trouble = Some("full".to_owned());
-    let status =
-        StatusReport { groups: vec![report], time: HybridTime(9), trouble, transfers, copy_rate, lacks_cpu: false };
+    let status = StatusReport {
+        groups: vec![report],
+        time: HybridTime(9),
+        trouble,
+        transfers,
+        copy_rate,
+        lacks_cpu: false,
+        agreed_ms: None,
+    };
     let scan = Position::Scan { revision: 7, after: Bytes::from_static(b"r") };
     let pull = Pull {
         map: MapId(1),

@@ -35,7 +35,7 @@ async fn a_peer_with_a_wrong_clock_is_reported_and_leads_nothing() {
     client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
     client.put("m", "k", Value::utf8("v")).await.expect("puts");
 
-    // An offset of two seconds is reported but has no other effect.
+    // An offset of two seconds is reported, and the peer still leads.
     let metric = |peer: &Grid| -> f64 {
         let text = peer.node().metrics();
         let line = text.lines().find_map(|line| line.strip_prefix("keystead_clock_offset_ms "));

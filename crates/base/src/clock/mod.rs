@@ -8,6 +8,7 @@
 mod awake;
 #[allow(clippy::disallowed_methods)]
 mod gate;
+mod grid_clock;
 #[allow(clippy::disallowed_methods)]
 mod instant;
 #[allow(clippy::disallowed_methods)]
@@ -15,6 +16,7 @@ mod ports;
 
 pub use awake::Awake;
 pub use gate::{Gate, JoinHandle, spawn};
+pub use grid_clock::{ClockReading, GridClock, settled_ms};
 pub use instant::Interval;
 pub use instant::{Elapsed, Instant, Sleep, Timeout, interval, sleep, sleep_until, timeout, timeout_at};
 pub use ports::Inline;

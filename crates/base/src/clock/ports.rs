@@ -10,6 +10,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub trait WallClock: Send + Sync + 'static {
     /// Milliseconds since 1970; may jump either way.
     fn unix_ms(&self) -> u64;
+
+    /// Whether the clock has just jumped or started, and is being compared with others.
+    #[doc(hidden)]
+    fn is_in_doubt(&self) -> bool {
+        false
+    }
+
+    /// Whether another member's clock has been seen since the start, or there is no other member.
+    #[doc(hidden)]
+    fn is_confirmed(&self) -> bool {
+        true
+    }
 }
 
 /// The machine's clock.

@@ -1,8 +1,8 @@
-//! Compares this node's wall clock with those of the other members. An offset is logged, and from [`MAX_AHEAD_MS`] on
-//! the peer is unfit to lead, because a leader's clock advances the replicated time of its partitions.
+//! Compares this node's wall clock with those of the other members. The result sets the time that its partitions use
+//! (see `GridClock`). An offset is logged, and from [`MAX_AHEAD_MS`] on the peer is unfit to lead.
 
 use super::status::Status;
-use keystead_base::clock;
+use keystead_base::clock::{self, ClockReading, WallClock};
 use keystead_base::error::Code;
 use keystead_base::types::{MAX_AHEAD_MS, NodeId};
 use std::sync::Arc;
@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Interval between comparisons.
 const PERIOD: Duration = Duration::from_secs(5);
+/// The same until the first one has succeeded. A new leader waits for that.
+const FIRST_PERIOD: Duration = Duration::from_millis(50);
 /// Offsets of at least this many milliseconds are logged.
 const REPORT_MS: i64 = 500;
 /// The peers that are asked while all clocks agree.
@@ -45,22 +47,45 @@ impl ClockWatch {
 
     /// Runs until the future is dropped.
     pub async fn work(&self) {
-        let (mut tick, mut turn) = (clock::interval(PERIOD), 0);
+        let (own, mut turn, mut pause) = (&self.status.hosting.clock, 0, FIRST_PERIOD);
         loop {
-            tick.tick().await;
-            let mut offsets = self.status.clock_offsets(&mut turn, SAMPLE).await;
-            if needs_all(self.status.directory.view().members.len(), &offsets, self.offset_ms()) {
-                offsets = self.status.clock_offsets(&mut turn, usize::MAX).await;
+            let sample = if own.is_outvoted() { usize::MAX } else { SAMPLE };
+            let mut clocks = self.status.clocks(&mut turn, sample).await;
+            if sample == SAMPLE
+                && needs_all(self.status.directory.view().members.len(), &self.offsets(&clocks), self.offset_ms())
+            {
+                clocks = self.status.clocks(&mut turn, usize::MAX).await;
             }
-            let offset = offset(offsets);
+            own.compare(&clocks, self.members());
+            let offset = offset(self.offsets(&clocks));
             self.offset_ms.store(offset, Ordering::Relaxed);
-            if offset.abs() >= REPORT_MS {
+            if offset.abs() >= REPORT_MS && (pause == FIRST_PERIOD || pause == PERIOD) {
                 let code = Code::ClockAhead;
                 tracing::warn!(%code, offset_ms = offset, limit_ms = MAX_AHEAD_MS,
                     "this peer's clock differs from the members' median; set it, or the peer stops leading when the \
                      offset reaches the limit");
             }
+            // The others' clocks may be about to follow, as after a suspension of all.
+            let (wait, next) = match own.is_confirmed() {
+                false => (FIRST_PERIOD, FIRST_PERIOD),
+                true if own.is_outvoted() => (pause, PERIOD.min(pause * 2)),
+                true => (PERIOD, FIRST_PERIOD),
+            };
+            pause = if clock::timeout(wait, own.doubted()).await.is_ok() { FIRST_PERIOD } else { next };
         }
+    }
+
+    /// How far each of these clocks is ahead of the machine's.
+    fn offsets(&self, clocks: &[ClockReading]) -> Vec<i64> {
+        let own = self.status.hosting.clock.wall_ms().cast_signed();
+        clocks.iter().map(|other| other.wall_now_ms() - own).collect()
+    }
+
+    /// The number of members, or zero. Metadata from before this start may be from before the others joined.
+    fn members(&self) -> usize {
+        let (view, me) = (self.status.directory.view(), self.status.directory.greeting());
+        let is_current = view.member(me.node).is_some_and(|row| row.incarnation == me.incarnation);
+        if view.members.len() == 1 && !is_current { 0 } else { view.members.len() }
     }
 }
 

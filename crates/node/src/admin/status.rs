@@ -9,15 +9,16 @@ use crate::replicas::hosting::Hosting;
 use crate::routing::router::Router;
 use crate::service::{Explanation, MemberInfo, MemberState, PartitionInfo, PlacementTable, ReplicaInfo, ReplicaState};
 use bytes::Bytes;
-use keystead_base::clock;
+use futures::stream::{FuturesUnordered, StreamExt};
+use keystead_base::clock::{self, ClockReading, Instant, WallClock};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, NodeId, PartitionId, ReplicaId, affinity_of, slot_of};
+use keystead_base::types::{GroupId, HybridTime, NodeId, PartitionId, ReplicaId, affinity_of, slot_of};
 use keystead_meta::partitions::Range;
 use keystead_meta::ring;
 use keystead_meta::{MemberIntent, PlacementRow, TaskMark};
 use keystead_net::peer::{AddressBook, Lane, PeerTransport};
 use keystead_raft::network::TransferStatus;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,10 +73,11 @@ impl Status {
         };
         StatusReport {
             groups: if with_groups { self.hosting.all().into_iter().map(report).collect() } else { Vec::new() },
-            time: self.router.time(),
+            time: HybridTime::from_ms(self.hosting.clock.wall_ms()),
             transfers: transfers.all().into_iter().map(transfer).collect(),
             copy_rate: transfers.rate(),
             lacks_cpu: self.hosting.flow.monitor.lacks_cpu(),
+            agreed_ms: self.hosting.clock.is_confirmed().then(|| self.hosting.clock.unix_ms()),
             trouble: self.directory.lost_quorum().or_else(|| self.directory.reason_not_to_lead()),
         }
     }
@@ -118,17 +120,31 @@ impl Status {
         reports
     }
 
-    /// How far the clocks of some other live members are ahead of this node's, in milliseconds. Each response is assumed
-    /// to have been produced at the midpoint of the round trip.
-    pub async fn clock_offsets(&self, turn: &mut usize, most: usize) -> Vec<i64> {
-        let asked = self.some_others(turn, most).into_iter().map(|node| async move {
-            let before = self.router.time().ms() as i64;
+    /// The clocks of some other members, each with the midpoint of its round trip. Just after the start, gossip and the
+    /// metadata may name none yet, so the voters of the local replicas are asked.
+    pub async fn clocks(&self, turn: &mut usize, most: usize) -> Vec<ClockReading> {
+        let mut others = self.some_others(turn, most);
+        if others.is_empty() || !self.hosting.clock.is_confirmed() {
+            others.extend(self.hosting.all().iter().flat_map(|(_, hosted)| hosted.group.status().voters.into_values()));
+        }
+        let others = BTreeSet::from_iter(others.into_iter().filter(|node| *node != self.directory.me()));
+        let asked = others.into_iter().map(|node| async move {
+            let sent = Instant::now();
             let report = self.report_of(node, false).await?;
-            let after = self.router.time().ms() as i64;
-            Some(report.time.ms() as i64 - (before + after) / 2)
+            self.transport.record_round_trip(node, sent.elapsed());
+            Some(ClockReading { at: sent + sent.elapsed() / 2, wall_ms: report.time.ms(), agreed_ms: report.agreed_ms })
         });
-        let answers = futures::future::join_all(asked.collect::<Vec<_>>()).await;
-        answers.into_iter().flatten().collect()
+        let (mut asked, mut clocks, own) = (FuturesUnordered::from_iter(asked), Vec::new(), &self.hosting.clock);
+        let majority = self.directory.view().members.len().max(asked.len() + 1) / 2 + 1;
+        while let Some(answer) = asked.next().await {
+            clocks.extend(answer);
+            // Partitions are waiting, and a silent member cannot change the result.
+            let agreeing = 1 + clocks.iter().filter(|other| own.is_close_to(other)).count();
+            if agreeing >= majority && (own.is_in_doubt() || !own.is_confirmed()) {
+                break;
+            }
+        }
+        clocks
     }
 
     /// Periodically refreshes the leaders of groups without a local replica, for routing and the placement table.

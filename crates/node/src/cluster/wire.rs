@@ -179,7 +179,7 @@ pub struct TransferReport {
 pub struct StatusReport {
     /// The groups that it hosts.
     pub groups: Vec<GroupReport>,
-    /// The grid time according to the node.
+    /// The clock of the node's machine.
     pub time: HybridTime,
     /// The health fault that makes it give up its leaderships, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -193,6 +193,9 @@ pub struct StatusReport {
     /// Whether its threads queue for a CPU.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_cpu: bool,
+    /// The time that its partitions use, in milliseconds, once it has compared its clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agreed_ms: Option<u64>,
 }
 
 /// A leader's request that another replica parks together with it. The response has one boolean per request.

@@ -21,6 +21,9 @@ const SEEK_BATCH: usize = 8;
 impl Node {
     /// Enters the grid, then starts all background tasks.
     pub(crate) async fn supervise(self: Arc<Self>) {
+        // First, because no executor runs until the clocks have been compared.
+        let watch = self.clock_watch.clone();
+        self.keep(clock::spawn(async move { watch.work().await }));
         if let Err(error) = self.enter_grid().await {
             return self.fail(error);
         }
@@ -48,8 +51,6 @@ impl Node {
         self.keep(clock::spawn(async move { ticking.run_ticks().await }));
         let elections = self.elections.clone();
         self.keep(clock::spawn(async move { elections.work().await }));
-        let watch = self.clock_watch.clone();
-        self.keep(clock::spawn(async move { watch.work().await }));
         let doctor = self.doctor.clone();
         self.keep(clock::spawn(async move { doctor.work().await }));
         let parking = self.parking.clone();

@@ -125,6 +125,9 @@ impl DirectReader {
         }
         let row = rows::map_row(slot, map.id, key);
         let wall_ms = self.clock.unix_ms();
+        if self.clock.is_in_doubt() {
+            return None;
+        }
         let (value, now_ms) = {
             let state = self.replica.read();
             if self.has_dropped.load(Ordering::Acquire) && state.rows.get(&rows::dropped_row(map.id)).is_some() {

@@ -46,7 +46,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::FlowControl;
 #[doc(hidden)]
 pub use keystead_base::flow::{CommitSummary as Lately, CommitTimes as Times};
-use keystead_base::types::{Command, MapDescriptor, NodeId, Reply, RunId};
+use keystead_base::types::{Command, GroupId, MapDescriptor, NodeId, Reply, RunId};
 use keystead_raft::{Confirmer, Group, Leadership, Verdict};
 pub use port::Commit;
 pub use port::MapWrite;
@@ -60,6 +60,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 #[doc(hidden)]
 pub use transactions::quorum_probe;
+
+/// How long the only voter of a partition waits for another member's clock after a start.
+const CLOCK_WAIT: Duration = Duration::from_secs(3);
 
 /// Bounds of an executor.
 #[derive(Clone, Debug)]
@@ -384,6 +387,18 @@ impl Actor {
                     }
                 }
             }
+        }
+        // If another voter has just answered, the clocks can be compared. Otherwise all other members may be down, and
+        // whether there are any shows only after a write to the meta group.
+        let alone_until =
+            Instant::now() + if self.parts.group.id() == GroupId::META { Duration::ZERO } else { CLOCK_WAIT };
+        while !self.parts.clock.is_confirmed()
+            && (Instant::now() < alone_until || self.parts.group.status().voters.len() > 1)
+        {
+            if !matches!(leadership.has_changed(), Ok(false)) {
+                return None;
+            }
+            clock::sleep(Duration::from_millis(5)).await;
         }
         count(&self.parts.stats.runs);
         match Run::begin(&self.parts, term, run) {

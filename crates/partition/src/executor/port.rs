@@ -156,7 +156,7 @@ impl Run {
         waiter: Waiter,
         shares: bool,
     ) -> std::result::Result<(), Ended> {
-        self.time = self.time.tick(self.clock.unix_ms());
+        self.time = self.time.tick(keystead_base::clock::settled_ms(&*self.clock).await);
         self.view.set_now(self.time.ms());
         let mut turn = Turn::default();
         self.add_commit(&mut turn, commit, waiter);

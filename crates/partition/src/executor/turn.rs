@@ -12,7 +12,7 @@ use super::tasks::{TaskGroup, cancelled};
 use super::{BoxedJob, QueuedJob};
 use crate::operations::jobs;
 use bytes::Bytes;
-use keystead_base::clock::Instant;
+use keystead_base::clock::{Instant, settled_ms};
 use keystead_base::error::{Code, Error};
 use keystead_base::failpoint;
 use keystead_base::types::{AckLevel, HybridTime, MapDescriptor, Op, Operation, ReplyBody, Slot};
@@ -87,7 +87,7 @@ impl Run {
     }
 
     async fn execute_turn(&mut self, mut jobs: VecDeque<BoxedJob>) -> std::result::Result<VecDeque<BoxedJob>, Ended> {
-        self.time = self.time.tick(self.clock.unix_ms());
+        self.time = self.time.tick(settled_ms(&*self.clock).await);
         self.view.set_now(self.time.ms());
         let mut turn = Turn::sized_for(&jobs);
         self.step_indexes(&mut turn);

@@ -7,7 +7,7 @@ use super::rollback::{Gate, REBUILDING};
 use crate::cluster::directory::Directory;
 use crate::cluster::ports::Ports;
 use crate::leadership::parking::Suspects;
-use keystead_base::clock::{self, Instant, ThreadKind, run_on};
+use keystead_base::clock::{self, GridClock, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::flow::FlowControl;
@@ -115,6 +115,8 @@ pub struct Hosting {
     pub suspects: Suspects,
     /// Queries other nodes for the leaders that their replicas follow.
     pub confirmer: Arc<Confirmer>,
+    /// The clock in `parts.ports`, which stands in for the machine's.
+    pub(crate) clock: Arc<GridClock>,
     /// The load monitor and the flow-control policies.
     pub(crate) flow: Arc<FlowControl>,
     /// Notified whenever an executor begins a run.
@@ -128,7 +130,9 @@ pub struct Hosting {
 
 impl Hosting {
     /// Creates a host without replicas.
-    pub fn new(parts: HostingParts) -> Self {
+    pub fn new(mut parts: HostingParts) -> Self {
+        let clock = Arc::new(GridClock::new(parts.ports.clock.clone()));
+        parts.ports.clock = clock.clone();
         let confirmer = Arc::new(Confirmer::new(parts.transport.clone()));
         let flow = Arc::<FlowControl>::default();
         let pacer = parts.executor_config.pacer(flow.clone());
@@ -139,6 +143,7 @@ impl Hosting {
             cancelled: Arc::default(),
             suspects: Suspects::default(),
             confirmer,
+            clock,
             flow,
             run_began: Arc::default(),
             pacer,

@@ -128,6 +128,8 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::OvertakeParent, scenario: "pipelines", checks: LEDGER, quick: false },
     Mutant { bug: Bug::OutboxNotRerouted, scenario: "pipelines", checks: LEDGER, quick: false },
     Mutant { bug: Bug::SkipBacklog, scenario: "views", checks: &["views equal a recomputation"], quick: false },
+    Mutant { bug: Bug::NeverRelay, scenario: "one-cut-link", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::TrustOwnClock, scenario: "clock-jumps", checks: &["finding"], quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -37,6 +37,9 @@ impl Simulation {
 
     /// The same with longer steps. Each visits every pair of hosts, which is most of the work when there are many.
     pub fn with_tick(seed: u64, at_most: Duration, tick: Duration) -> Self {
+        // A relay soon hides a cut link, and Raft must be safe beside one that lasts.
+        #[cfg(feature = "faults")]
+        keystead_base::planted::allow_relays(seed.is_multiple_of(2));
         let sim = turmoil::Builder::new()
             .epoch(UNIX_EPOCH + EPOCH)
             .rng_seed(Dice::new(seed, "network").next_u64())

@@ -214,7 +214,10 @@ fn draw_faults(dice: &mut Dice, kind: Kind, nodes: usize, now: Duration, lasts: 
         }
         Kind::Jump => {
             let far = if dice.per_mille(150) { 12_000 } else { 2000 };
-            one(Fault::Jump(node, dice.between(0, 2 * far) as i64 - far as i64))
+            let ms = dice.between(0, 2 * far) as i64 - far as i64;
+            // The grid's time ignores a jump of over a second unless a majority has it.
+            let count = if ms % 2 == 0 { 1 } else { nodes / 2 + 1 };
+            (0..count).flat_map(|offset| one(Fault::Jump((node + offset) % nodes, ms))).collect()
         }
         Kind::Drift => one(Fault::Drift(node, dice.between(0, 400) as i64 - 200)),
         Kind::DiskFull => one(Fault::DiskFull(node, dice.below(64 << 10))),

@@ -4,7 +4,7 @@
 //! Must hold: the peer pauses between its tries, does not warn of each, and completes both jobs when there is room.
 //! Without the pause simulated time stands still, and the seed is reported as hung.
 
-use super::peers::{MAP, Peers, SLEEP, direct_on};
+use super::peers::{MAP, Peers, SLEEP, Setting, direct_on};
 use super::splits::settled;
 use super::steps::ScriptResult;
 use crate::checks::Violation;
@@ -34,7 +34,7 @@ impl<S: Subscriber> Layer<S> for Warnings {
 pub(super) fn jobs(seed: u64) -> Vec<Violation> {
     let warnings = Arc::<AtomicUsize>::default();
     let _counting = tracing::subscriber::set_default(tracing_subscriber::registry().with(Warnings(warnings.clone())));
-    direct_on(1, seed, async move |peers| {
+    direct_on(Setting { peers: 1, ..Setting::default() }, seed, async move |peers| {
         script(&peers).await?;
         match warnings.load(Relaxed) {
             0..=2 => Ok(()),

@@ -21,6 +21,7 @@ mod overtaken_proposal;
 mod overwritten_entry;
 mod parked;
 mod peers;
+mod progress;
 mod read_waits_for_what_it_saw;
 mod replica;
 mod round_begun_before;
@@ -105,6 +106,8 @@ pub fn findings() -> Vec<Finding> {
         finding("write-skew", "rule: the check of a scan waits for locks", write_skew::scenario),
         finding("job-on-a-full-disk", "rule: a refused start is not repeated at once", full_disk::jobs),
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
+        finding("one-cut-link", "rule: what a majority can do goes on", progress::one_cut_link),
+        finding("clock-jumps", "rule: time follows a majority's clocks", progress::clock_jumps),
     ];
     all.into_iter().filter(|finding: &Finding| injected::can_run(finding.name)).collect()
 }

@@ -40,9 +40,22 @@ pub(super) const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 const PORT: u16 = 7401;
 /// All peers run again from this time on.
 pub(super) const HEALED_AT: Duration = Duration::from_secs(12);
-const AT_MOST: Duration = Duration::from_secs(60);
 /// After so long without a write a partition is parked.
 pub(super) const QUIET: Duration = Duration::from_millis(300);
+
+/// The grid that a script runs on.
+#[derive(Clone, Copy)]
+pub(super) struct Setting {
+    pub(super) peers: usize,
+    /// All faults end at this time, and the run at five times that.
+    pub(super) healed_at: Duration,
+}
+
+impl Default for Setting {
+    fn default() -> Self {
+        Setting { peers: NAMES.len(), healed_at: HEALED_AT }
+    }
+}
 
 /// The script's handle on the peers.
 pub(super) struct Peers {
@@ -151,21 +164,21 @@ where
     F: FnOnce(Peers) -> Fut + 'static,
     Fut: Future<Output = ScriptResult> + 'static,
 {
-    direct_on(NAMES.len(), seed, script)
+    direct_on(Setting::default(), seed, script)
 }
 
-/// Runs a script on the first `count` peers.
-pub(super) fn direct_on<F, Fut>(count: usize, seed: u64, script: F) -> Vec<Violation>
+/// Runs a script on another grid.
+pub(super) fn direct_on<F, Fut>(setting: Setting, seed: u64, script: F) -> Vec<Violation>
 where
     F: FnOnce(Peers) -> Fut + 'static,
     Fut: Future<Output = ScriptResult> + 'static,
 {
-    let names = &NAMES[..count];
+    let names = &NAMES[..setting.peers];
     let said: Rc<RefCell<Vec<String>>> = Rc::default();
     let finished: Rc<RefCell<bool>> = Rc::default();
     let director: Rc<Director> = Rc::default();
     let leaders = LeaderLog::default();
-    let mut simulation = Simulation::new(seed, AT_MOST);
+    let mut simulation = Simulation::new(seed, setting.healed_at * 5);
     let endpoints: Vec<String> = names.iter().map(|name| format!("{}:{PORT}", simulation.address(name))).collect();
     let mut machines = Vec::new();
     for (at, name) in names.iter().enumerate() {
@@ -181,7 +194,7 @@ where
         }
         *done.borrow_mut() = true;
     });
-    let ended = simulation.run_with(Plan::calm(HEALED_AT), director);
+    let ended = simulation.run_with(Plan::calm(setting.healed_at), director);
     freeze_views(Vec::new());
     repeat_steps(false);
     let mut wrong = std::mem::take(&mut *said.borrow_mut());

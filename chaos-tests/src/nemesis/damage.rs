@@ -41,7 +41,9 @@ impl Spot {
     /// Corrupts a byte and returns its location; `None` if there is no suitable file.
     pub fn strike(self, disk: &SimDisk) -> Option<(PathBuf, u64)> {
         let written = |path: &PathBuf| disk.written_end(path).is_ok_and(|end| end > 0);
-        let paths: Vec<PathBuf> = disk.paths().into_iter().filter(written).collect();
+        // Nothing reads the reserve, so damage there would only excuse other failures.
+        let is_read = |path: &PathBuf| !path.ends_with("reserve");
+        let paths: Vec<PathBuf> = disk.paths().into_iter().filter(written).filter(is_read).collect();
         let is_log = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "log");
         let end = |path: &Path| disk.written_end(path).unwrap_or(0);
         let (path, offset) = match self {

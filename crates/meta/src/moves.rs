@@ -182,8 +182,8 @@ fn should_abandon(view: &MetaView, liveness: &Liveness, row: &PlacementRow) -> b
         || (view.may_move(MoveReason::Lost) && holds_up())
 }
 
-/// Whether a move that only removes replicas would keep one on a node that has since been lost, and would now be
-/// planned differently. The group's leader waits for that node before it removes other replicas.
+/// Whether a move waits for a replica that it keeps, and would now be planned differently. The group's leader waits for
+/// a lost node if the move only removes replicas, and for a full one in any move. That must not hold up its drain.
 fn is_obsolete<'a>(
     view: &MetaView,
     liveness: &Liveness,
@@ -191,7 +191,12 @@ fn is_obsolete<'a>(
     otherwise: impl FnOnce() -> DesiredPlacement<'a>,
 ) -> bool {
     let target = row.target();
-    if row.switching || !row.learners.is_empty() || !target.iter().any(|(_, node)| is_lost(view, liveness, *node)) {
+    let is_leaving = |node: NodeId| view.member(node).is_some_and(|row| row.intent != MemberIntent::Active);
+    let waits_for = |(_, node): &(ReplicaId, NodeId)| {
+        (row.learners.is_empty() && is_lost(view, liveness, *node))
+            || (liveness.full.contains(node) && is_leaving(*node))
+    };
+    if row.switching || !target.iter().any(waits_for) {
         return false;
     }
     let kept: BTreeSet<NodeId> = target.iter().map(|(_, node)| *node).collect();

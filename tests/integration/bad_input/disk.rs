@@ -12,22 +12,25 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The real disk, made to appear full while the flag is set. Counts the rejected writes.
+/// The real disk, made to appear full while the flag is set. Counts the rejected writes, and the bytes that the reserve
+/// has freed.
 #[derive(Clone, Default)]
-struct Quota(Arc<AtomicBool>, Arc<AtomicUsize>);
+struct Quota(Arc<AtomicBool>, Arc<AtomicUsize>, Arc<AtomicU64>);
 
-struct QuotaFile(Box<dyn DiskFile>, Quota);
+/// The flag says whether it is the reserve.
+struct QuotaFile(Box<dyn DiskFile>, Quota, bool);
 
 impl Quota {
     fn set_full(&self, full: bool) {
         self.0.store(full, Ordering::SeqCst);
     }
 
-    fn room(&self) -> io::Result<()> {
-        if !self.0.load(Ordering::SeqCst) {
+    fn room(&self, bytes: u64) -> io::Result<()> {
+        let take = |freed: u64| freed.checked_sub(bytes.max(1));
+        if !self.0.load(Ordering::SeqCst) || self.2.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).is_ok() {
             return Ok(());
         }
         self.1.fetch_add(1, Ordering::SeqCst);
@@ -46,7 +49,7 @@ impl DiskFile for QuotaFile {
         self.0.read_exact_at(buffer, offset)
     }
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.1.room()?;
+        self.1.room(bytes.len() as u64)?;
         self.0.write_all_at(bytes, offset)
     }
     fn sync_data(&self) -> io::Result<()> {
@@ -56,6 +59,9 @@ impl DiskFile for QuotaFile {
         self.0.len()
     }
     fn set_len(&self, length: u64) -> io::Result<()> {
+        if self.2 {
+            self.1.2.fetch_add(self.0.len()?.saturating_sub(length), Ordering::SeqCst);
+        }
         self.0.set_len(length)
     }
 }
@@ -68,9 +74,11 @@ impl Disk for Quota {
         StdDisk.list(dir)
     }
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(QuotaFile(StdDisk.open(path, mode)?, self.clone())))
+        Ok(Box::new(QuotaFile(StdDisk.open(path, mode)?, self.clone(), path.ends_with("reserve"))))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        // Another program takes what the new file has left.
+        self.2.store(0, Ordering::SeqCst);
         StdDisk.rename(from, to)
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -86,6 +94,16 @@ impl Disk for Quota {
 
 /// Starts a peer whose log and checkpoints are on `disk`.
 async fn start_on(disk: &Quota, seeds: &[String], listen: &str, data: &Path, checkpoint_bytes: u64) -> Grid {
+    try_start_on(disk, seeds, listen, data, checkpoint_bytes).await.expect("starts")
+}
+
+async fn try_start_on(
+    disk: &Quota,
+    seeds: &[String],
+    listen: &str,
+    data: &Path,
+    checkpoint_bytes: u64,
+) -> Result<Grid> {
     let on: Arc<dyn Disk> = Arc::new(disk.clone());
     let backend = {
         let on = on.clone();
@@ -108,7 +126,7 @@ async fn start_on(disk: &Quota, seeds: &[String], listen: &str, data: &Path, che
             settings.housekeeping.checkpoint_bytes = checkpoint_bytes;
             settings.housekeeping.replay_bytes = 0;
         });
-    peer.start().await.expect("starts")
+    peer.start().await
 }
 
 async fn ask(peer: &Grid, op: Op, read: ReadLevel) -> Result<Reply> {
@@ -189,6 +207,33 @@ async fn a_peer_with_a_full_disk_steps_back_and_comes_back() {
     client.put("m", "more", Value::utf8("x")).await.expect("puts");
     full.shutdown().await;
     second.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_starts_on_a_full_disk_by_its_reserve() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (disk, data) = (Quota::default(), dir.path().join("n1"));
+    let peer = start_on(&disk, &[], "127.0.0.1:0", &data, 16 << 20).await;
+    peer.wait_ready(TIMEOUT).await.expect("serves");
+    let client = peer.client().await.expect("connects");
+    client.create_map("m", KeyCodec::Utf8, ValueCodec::Utf8, 0).await.expect("creates");
+    client.put("m", "k", Value::utf8("v")).await.expect("puts");
+    peer.shutdown().await;
+
+    disk.set_full(true);
+    std::fs::rename(data.join("reserve"), dir.path().join("aside")).expect("moved");
+    let refusal = try_start_on(&disk, &[], "127.0.0.1:0", &data, 16 << 20).await.err().expect("no room for a start");
+    assert_eq!(refusal.code, keystead::error::Code::DiskFull, "{refusal}");
+    std::fs::rename(dir.path().join("aside"), data.join("reserve")).expect("moved back");
+    for _ in 0..2 {
+        start_on(&disk, &[], "127.0.0.1:0", &data, 16 << 20).await.shutdown().await;
+    }
+
+    let peer = start_on(&disk, &[], "127.0.0.1:0", &data, 16 << 20).await;
+    disk.set_full(false);
+    peer.wait_ready(TIMEOUT).await.expect("recovers automatically");
+    assert_eq!(read(&peer, "k", ReadLevel::Linearizable).await.expect("reads"), Some(Value::utf8("v")));
+    peer.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -260,6 +260,24 @@ fn nothing_is_sent_to_a_peer_whose_disk_is_full() {
 }
 
 #[test]
+fn a_move_that_waits_for_a_full_peer_gives_way_to_its_drain() {
+    let mut rows = grid(3, 16, 3);
+    join(&mut rows, 44, None);
+    let (full, liveness) = (NodeId(11), Liveness { full: [NodeId(11)].into(), ..all_alive(&rows) });
+    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
+    rows.write_all(&plan.changes);
+    let keeps_it = |planned: &&PlannedMove| planned.leaving.iter().all(|(_, node)| *node != full);
+    let waiting = Vec::from_iter(plan.begun.iter().filter(keeps_it).map(|planned| planned.group));
+    assert!(!waiting.is_empty(), "{plan:?}");
+    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned, []);
+
+    rows.write_all(&intend(&rows.view(), &full.to_string(), MemberIntent::Draining).expect("planned").1);
+    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned, waiting);
+    settle(&mut rows, &liveness, &LIMITS);
+    assert_eq!(held(&rows.view())[&full], 0);
+}
+
+#[test]
 fn lost_copies_go_where_there_is_room() {
     let mut rows = grid(5, 16, 3);
     let (lost, full) = (NodeId(11), NodeId(22));

@@ -6,7 +6,7 @@ use keystead_base::clock::Random;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Incarnation, NodeId, ReplicaId};
 use keystead_meta::BootstrapRecord;
-use keystead_storage::disk::{Disk, is_full};
+use keystead_storage::disk::{Disk, OpenMode, is_full};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
@@ -16,6 +16,11 @@ use std::sync::Arc;
 const FILE: &str = "node";
 /// Version 2 has the content of version 1. It keeps release 0.1.0 out of a directory whose checkpoints it cannot read.
 const VERSION: u8 = 2;
+/// A file without meaning, which holds the space that a start needs on a full disk.
+const RESERVE_FILE: &str = "reserve";
+const RESERVE_BYTES: usize = 256 << 10;
+/// One write frees only this much of it, because the log or another program takes what is left over.
+const RESERVE_STEP: u64 = 16 << 10;
 
 /// The on-disk format is: version (1) | crc32 of the rest (4, LE) | this struct as JSON.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -115,10 +120,33 @@ impl IdentityFile {
         identity.history.seed(identity.incarnation);
         identity.incarnation.0 += 1;
         self.save(&identity)?;
+        // A peer runs as well without it.
+        drop(self.fill_reserve());
         Ok(identity)
     }
 
-    /// Replaces the file, durably. Blocks.
+    fn fill_reserve(&self) -> io::Result<()> {
+        let path = self.path.with_file_name(RESERVE_FILE);
+        let file =
+            self.disk.open(&path, OpenMode::ReadWrite).or_else(|_| self.disk.open(&path, OpenMode::CreateNew))?;
+        let length = file.len()?;
+        // On a disk that is nearly full, the start that follows needs the space more.
+        let room = self.disk.room(self.path.parent().unwrap_or(&path))?;
+        if length >= RESERVE_BYTES as u64 || room.is_some_and(|room| room.free < 4 * RESERVE_BYTES as u64) {
+            return Ok(());
+        }
+        file.write_all_at(&vec![0xA5; RESERVE_BYTES - length as usize], length)?;
+        file.sync_data()
+    }
+
+    /// Frees a part of the reserve. Blocks.
+    pub(crate) fn shrink_reserve(&self) -> io::Result<()> {
+        let file = self.disk.open(&self.path.with_file_name(RESERVE_FILE), OpenMode::ReadWrite)?;
+        file.set_len(file.len()?.saturating_sub(RESERVE_STEP))?;
+        file.sync_data()
+    }
+
+    /// Replaces the file, durably. On a full disk it takes the space from the reserve. Blocks.
     ///
     /// # Errors
     /// `DiskFull`, `DataDirUnwritable`, `DiskFailed`.
@@ -128,7 +156,12 @@ impl IdentityFile {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&crc32fast::hash(&json).to_le_bytes());
         bytes.extend_from_slice(&json);
-        self.disk.write_atomically(&self.path, &bytes).map_err(|error| disk_error(&error, &self.path))
+        let write = || self.disk.write_atomically(&self.path, &bytes);
+        let written = match write() {
+            Err(error) if is_full(&error) && self.shrink_reserve().is_ok() => write(),
+            written => written,
+        };
+        written.map_err(|error| disk_error(&error, &self.path))
     }
 }
 

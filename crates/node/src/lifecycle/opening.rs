@@ -73,8 +73,9 @@ pub(crate) async fn open_stores(ports: &Ports, settings: &NodeSettings) -> Resul
     let (identity_file, mut identity) = open_identity(ports, &settings.data).await?;
     let spool = open_spool(ports, &settings.data).await?;
     // Open both concurrently: they account for most of the reads of a restart.
-    let opened = futures::future::join(open_backend(ports, &settings.data), open_log(ports, settings, &identity));
-    let (backend, log) = opened.await;
+    let backend = with_reserve(ports, &identity_file, || open_backend(ports, &settings.data));
+    let log = with_reserve(ports, &identity_file, || open_log(ports, settings, &identity));
+    let (backend, log) = futures::future::join(backend, log).await;
     let (backend, (log, recovery)) = (backend?, log?);
     backend_is_recorded(&identity, backend.name(), &settings.data)?;
     (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
@@ -83,6 +84,20 @@ pub(crate) async fn open_stores(ports: &Ports, settings: &NodeSettings) -> Resul
     let (file, copy) = (identity_file.clone(), identity.clone());
     run_on(&ports.threads, ThreadKind::Backend, move || file.save(&copy)).await??;
     Ok(Stores { identity_file, identity, spool, backend, log, recovery })
+}
+
+/// Opens a store. If the disk is full, frees a part of the reserve and tries once more.
+async fn with_reserve<T, F>(ports: &Ports, file: &Arc<IdentityFile>, open: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let error = match open().await {
+        Err(error) if error.code == Code::DiskFull => error,
+        opened => return opened,
+    };
+    let file = file.clone();
+    run_on(&ports.threads, ThreadKind::Backend, move || file.shrink_reserve()).await?.map_err(|_| error)?;
+    open().await
 }
 
 async fn open_identity(ports: &Ports, data: &Path) -> Result<(Arc<IdentityFile>, Identity)> {

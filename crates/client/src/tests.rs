@@ -106,15 +106,19 @@ async fn another_grid_at_a_known_address_executes_nothing() {
     let peer = FakePeer::new(&World::new());
     let (address, _stop) = peer.serve().await;
     let config = ClientConfig { deadline: Duration::from_millis(400), ..quick() };
-    let client = Client::connect(vec![address], config).await.expect("connects");
+    let client = Client::connect(vec![address.clone()], config).await.expect("connects");
+    // This one does not retry: an attempt that is on its way at the deadline rightly leaves the outcome unknown.
+    let (deadline, never) = (Duration::from_secs(2), Duration::from_secs(60));
+    let config = ClientConfig { deadline, backoff_min: never, backoff_max: never, ..quick() };
+    let writer = Client::connect(vec![address], config).await.expect("connects");
     peer.grid.store(2, Ordering::SeqCst);
-    let put = client.put("m", "k", Value::utf8("1")).await.expect_err("no peer accepts it");
+    let put = writer.put("m", "k", Value::utf8("1")).await.expect_err("no peer accepts it");
     assert_eq!(put.code, Code::DeadlineExceeded, "it has certainly not been executed: {put}");
     assert!(put.what.contains("belongs to grid"), "{put}");
     assert_eq!(client.members().await.expect_err("refused").code, Code::PeerUnreachable);
     assert_eq!(peer.asked.load(Ordering::SeqCst), 0);
     peer.grid.store(1, Ordering::SeqCst);
-    client.put("m", "k", Value::utf8("1")).await.expect("the grid is there again");
+    writer.put("m", "k", Value::utf8("1")).await.expect("the grid is there again");
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@
 
 use keystead_base::clock::Instant;
 use keystead_base::flow::lock;
+use keystead_security::access::source_host;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -52,12 +52,10 @@ impl Waiting {
     }
 }
 
-/// An address without its port. One IPv6 host usually owns a whole /64.
+/// The host of an address. Transports other than TCP name it without an IP address.
 fn host_of(address: &str) -> String {
-    match address.parse::<SocketAddr>().map(|address| address.ip().to_canonical()) {
-        Ok(IpAddr::V6(ip)) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).to_string(),
-        _ => address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned(),
-    }
+    let name = || address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
+    source_host(address).map_or_else(name, |host| host.to_string())
 }
 
 /// See the module.

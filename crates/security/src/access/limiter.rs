@@ -44,8 +44,8 @@ pub struct Limiter {
     full_at: BTreeMap<Key, u64>,
 }
 
-/// The source without its port. One IPv6 host usually owns a whole /64.
-fn source(address: &str) -> Option<IpAddr> {
+/// The host that `ip:port` belongs to. One IPv6 host usually owns a whole /64.
+pub fn source_host(address: &str) -> Option<IpAddr> {
     Some(match address.parse::<SocketAddr>().ok()?.ip().to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
         ip => ip,
@@ -53,7 +53,7 @@ fn source(address: &str) -> Option<IpAddr> {
 }
 
 fn buckets(address: &str, login: Login<'_>) -> Vec<(Key, Rate)> {
-    let source = source(address);
+    let source = source_host(address);
     match login {
         Login::Token => vec![((source, Subject::Tokens), PER_NAME)],
         Login::Password(name) => vec![

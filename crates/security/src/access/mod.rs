@@ -13,7 +13,7 @@ mod token;
 pub use accounts::{Accounts, Change, Token, User};
 pub use audit::{AuditEvent, AuditLog, Outcome};
 pub use grant::{Grant, Resource, Role};
-pub use limiter::{Limiter, Login};
+pub use limiter::{Limiter, Login, source_host};
 pub use password_cache::PasswordCache;
 pub use problem::{Problem, ProblemKind};
 pub use scram::{ScramExchange, Verifier};

@@ -13,8 +13,8 @@ mod links;
 use super::{Datagrams, Gossip, GossipConfig, Links, LivePeers, Membership, PeerGossip};
 use ::chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport, UdpTransport};
 use ::chitchat::{
-    ChitchatConfig, ChitchatEnvelope, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, ProtocolVersion,
-    spawn_chitchat,
+    ChitchatConfig, ChitchatEnvelope, ChitchatHandle, ChitchatId, ChitchatMessage, FailureDetectorConfig, NodeState,
+    ProtocolVersion, spawn_chitchat,
 };
 use keystead_base::clock::{self, Gate, JoinHandle};
 use keystead_base::error::{Code, Error, Result};
@@ -340,6 +340,10 @@ impl Socket for GatedSocket {
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
         self.opened().await;
+        // A third of an idle grid's messages. Nothing waits for one, and an empty one says nothing.
+        if envelope.message == (ChitchatMessage::Ack { delta: Default::default() }) {
+            return Ok(SendOutcome { num_bytes_sent: 0 });
+        }
         self.socket.send(to, envelope).await
     }
 

@@ -84,6 +84,8 @@ impl World {
             heard(&probe).await
         };
         let answer = ask(&greeting).await;
+        // An acknowledgement is sent only with news.
+        gossip.announce_grid(Some(keystead_base::types::GridId(1))).await;
         let thanks = ask(&answer).await;
         World { messages: [greeting, answer, thanks], gossip, probe, stranger }
     }

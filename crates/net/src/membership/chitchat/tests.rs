@@ -150,3 +150,44 @@ async fn a_shut_gate_silences_gossip_until_it_opens() {
     until(&first, |peers| peers.len() == 2).await;
     drop(second);
 }
+
+/// A UDP socket that counts the rounds that it begins and the acknowledgements that it sends.
+struct Counting(Box<dyn Socket>, watch::Sender<(usize, usize)>);
+
+#[async_trait::async_trait]
+impl Socket for Counting {
+    fn local_addr(&self) -> anyhow::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
+        self.1.send_modify(|(rounds, acks)| match envelope.message {
+            ChitchatMessage::Syn { .. } => *rounds += 1,
+            ChitchatMessage::Ack { .. } => *acks += 1,
+            _ => {}
+        });
+        self.0.send(to, envelope).await
+    }
+
+    async fn recv(&mut self) -> anyhow::Result<RecvOutcome> {
+        self.0.recv().await
+    }
+}
+
+#[tokio::test]
+async fn an_acknowledgement_is_sent_only_with_news() {
+    let first = start(peer(1, 1), &[]).await;
+    let (address, (counts, mut sent)) = ("127.0.0.1:0".to_owned(), watch::channel((0, 0)));
+    let socket = UdpTransport.open(address.parse().expect("an address")).await.expect("opens");
+    let counting = Arc::new(Opened(Mutex::new(Some(Box::new(Counting(socket, counts))))));
+    let seeds = vec![first.advertised().to_string()];
+    let config = GossipConfig { me: peer(2, 1), listen: address.clone(), advertise: address, seeds };
+    let _second = ChitchatMembership::new(counting, quick().options).launch(config).await.expect("gossips");
+    until(&first, |peers| peers.len() == 2).await;
+    let (rounds, acks) = *sent.borrow();
+    assert!(acks > 0, "the first one carries the new peer's entry");
+
+    // Answers to the earlier rounds may still be on their way.
+    let (rounds, acks) = *sent.wait_for(|(now, _)| *now >= rounds + 10).await.expect("gossip runs");
+    assert_eq!(sent.wait_for(|(now, _)| *now >= rounds + 10).await.expect("gossip runs").1, acks);
+}

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock_watch;
 pub(crate) mod doctor;
+mod hint_pace;
 pub(crate) mod metrics;
 mod partitioning;
 pub(crate) mod pipeline_metrics;

@@ -1,6 +1,7 @@
 //! Serves status queries about the grid: members, partitions, leaders and the placement of a key. The data is collected
 //! from all members, because each has the most accurate view of its own replicas.
 
+use super::hint_pace::HintPace;
 use super::rebalance::{self, RebalanceInfo};
 use crate::cluster::directory::Directory;
 use crate::cluster::wire;
@@ -26,8 +27,6 @@ use std::time::Duration;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a peer that does not host every partition refreshes the leaders of the others.
 const FOLLOW: Duration = Duration::from_secs(1);
-/// The peers that are asked each time, while every partition seems to have a live leader. A hint that is out of date costs a redirect.
-const FOLLOW_PEERS: usize = 3;
 
 /// Requests a report without the per-replica part, which is large on a peer with thousands of replicas.
 const WITHOUT_GROUPS: Bytes = Bytes::from_static(&[1]);
@@ -149,16 +148,15 @@ impl Status {
 
     /// Periodically refreshes the leaders of groups without a local replica, for routing and the placement table.
     pub async fn follow_leaders(&self) {
-        let (mut tick, mut turn) = (clock::interval(FOLLOW), 0);
+        let (mut tick, mut turn, mut pace) = (clock::interval(FOLLOW), 0, HintPace::default());
         loop {
             tick.tick().await;
             let view = self.directory.view();
             let mut elsewhere = Vec::from_iter(view.ranges().iter().map(|range| range.id.group()));
             elsewhere.retain(|group| self.hosting.get(*group).is_none());
-            let is_known =
-                |group: &GroupId| self.router.leader_of(*group).is_some_and(|node| self.directory.is_alive(node));
+            let leader = |group: &GroupId| self.router.leader_of(*group).filter(|node| self.directory.is_alive(*node));
             if !elsewhere.is_empty() {
-                let most = if elsewhere.iter().all(is_known) { FOLLOW_PEERS } else { usize::MAX };
+                let most = pace.next(view.version, elsewhere.iter().map(leader).collect(), view.members.len());
                 self.gather_from(self.some_others(&mut turn, most)).await;
             }
         }

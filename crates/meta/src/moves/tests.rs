@@ -9,8 +9,11 @@ use super::*;
 use keystead_base::error::Code;
 use keystead_base::types::PartitionId;
 
-#[cfg(test)]
 mod away;
+mod full_disk;
+mod leaders;
+mod paused;
+mod random;
 
 const LIMITS: MoveLimits = MoveLimits { per_grid: 8, per_node: 4 };
 
@@ -245,60 +248,6 @@ fn a_move_whose_target_is_lost_is_abandoned_and_replanned() {
 }
 
 #[test]
-fn nothing_is_sent_to_a_peer_whose_disk_is_full() {
-    let mut rows = grid(3, 16, 3);
-    join(&mut rows, 44, None);
-    let full = Liveness { full: [NodeId(44)].into(), ..all_alive(&rows) };
-    let plan = plan_moves(&rows.view(), &full, &LIMITS).expect("a plan");
-    assert!(plan.begun.is_empty(), "{plan:?}");
-    // The others move among themselves all the same.
-    join(&mut rows, 55, None);
-    let full = Liveness { full: [NodeId(44)].into(), ..all_alive(&rows) };
-    let plan = plan_moves(&rows.view(), &full, &LIMITS).expect("a plan");
-    let to: BTreeSet<NodeId> = plan.begun.iter().flat_map(|begun| &begun.coming).map(|(_, node)| *node).collect();
-    assert_eq!(to, BTreeSet::from([NodeId(55)]));
-}
-
-#[test]
-fn a_move_that_waits_for_a_full_peer_gives_way_to_its_drain() {
-    let mut rows = grid(3, 16, 3);
-    join(&mut rows, 44, None);
-    let (full, liveness) = (NodeId(11), Liveness { full: [NodeId(11)].into(), ..all_alive(&rows) });
-    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
-    rows.write_all(&plan.changes);
-    let keeps_it = |planned: &&PlannedMove| planned.leaving.iter().all(|(_, node)| *node != full);
-    let waiting = Vec::from_iter(plan.begun.iter().filter(keeps_it).map(|planned| planned.group));
-    assert!(!waiting.is_empty(), "{plan:?}");
-    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned, []);
-
-    rows.write_all(&intend(&rows.view(), &full.to_string(), MemberIntent::Draining).expect("planned").1);
-    assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").abandoned, waiting);
-    settle(&mut rows, &liveness, &LIMITS);
-    assert_eq!(held(&rows.view())[&full], 0);
-}
-
-#[test]
-fn lost_copies_go_where_there_is_room() {
-    let mut rows = grid(5, 16, 3);
-    let (lost, full) = (NodeId(11), NodeId(22));
-    let mut liveness = all_alive(&rows);
-    let held_before = |rows: &Rows| rows.view().held_by(full).count();
-    let before = held_before(&rows);
-    liveness.alive.remove(&lost);
-    liveness.gone.insert(lost);
-    liveness.full.insert(full);
-    assert!(settle(&mut rows, &liveness, &LIMITS) > 0);
-    let view = rows.view();
-    let partitions = || view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
-    assert!(partitions().all(|row| row.replicas.len() == 3 && row.replicas.iter().all(|(_, node)| *node != lost)));
-    assert_eq!(held_before(&rows), before, "nothing came to the one that is full");
-    // When it has room again it gets its share.
-    liveness.full.clear();
-    assert!(settle(&mut rows, &liveness, &LIMITS) > 0);
-    assert!(held_before(&rows) > before);
-}
-
-#[test]
 fn a_new_replica_that_may_already_vote_is_not_abandoned() {
     let mut rows = grid(3, 16, 3);
     join(&mut rows, 44, None);
@@ -485,110 +434,6 @@ fn a_living_peer_that_is_removed_keeps_its_copies_while_one_that_may_take_them_i
         assert!(!plan.begun.is_empty() && plan.begun.iter().all(|begun| begun.coming.is_empty()), "{plan:?}");
     }
 }
-
-#[test]
-fn only_peers_with_all_tasks_registered_lead() {
-    use super::super::rows::TaskMark;
-    // More partitions than one plan reorders.
-    let mut rows = grid(3, 160, 3);
-    let task = TaskMark { name: "t".to_owned(), version: 1, fingerprint: 1 };
-    let carries = |rows: &mut Rows, id: u64| {
-        let row = rows.view().member(NodeId(id)).expect("a member").clone();
-        let row = MemberRow { tasks: vec![task.clone()], incarnation: keystead_base::types::Incarnation(2), ..row };
-        let change = member_change(&rows.view(), &row).expect("encodes");
-        rows.write_all(&change);
-    };
-    carries(&mut rows, 11);
-    carries(&mut rows, 22);
-    let liveness = all_alive(&rows);
-    assert_eq!(settle(&mut rows, &liveness, &LIMITS), 0, "no data moves");
-    let led = led(&rows.view());
-    assert_eq!((led[&NodeId(11)] + led[&NodeId(22)], led[&NodeId(33)]), (160, 0), "{led:?}");
-    assert!((72..=88).contains(&led[&NodeId(11)]), "{led:?}");
-}
-
-#[test]
-fn a_task_registered_only_on_a_dead_peer_does_not_block_leadership() {
-    use super::super::rows::TaskMark;
-    let mut rows = grid(4, 16, 3);
-    let mark = |name: &str| TaskMark { name: name.to_owned(), version: 1, fingerprint: 1 };
-    for (id, tasks) in [(11, vec![mark("a"), mark("b")]), (22, vec![mark("a")]), (33, vec![mark("a")])] {
-        let row = rows.view().member(NodeId(id)).expect("a member").clone();
-        let row = MemberRow { tasks, incarnation: keystead_base::types::Incarnation(2), ..row };
-        let change = member_change(&rows.view(), &row).expect("encodes");
-        rows.write_all(&change);
-    }
-    let view = rows.view();
-    let may_lead = |id, dead: Option<u64>| {
-        let member = view.member(NodeId(id)).expect("a member");
-        view.may_lead(member, |node| dead.is_none_or(|dead| node != NodeId(dead)))
-    };
-    assert_eq!((may_lead(11, None), may_lead(22, None), may_lead(44, None)), (true, false, false));
-    assert_eq!((may_lead(22, Some(11)), may_lead(44, Some(11))), (true, false));
-    // Once it is declared dead, the peers that have the remaining tasks lead its partitions.
-    let mut liveness = all_alive(&rows);
-    liveness.alive.remove(&NodeId(11));
-    liveness.gone.insert(NodeId(11));
-    settle(&mut rows, &liveness, &LIMITS);
-    let led = led(&rows.view());
-    assert_eq!((led[&NodeId(22)], led[&NodeId(33)]), (8, 8), "{led:?}");
-}
-
-#[test]
-fn a_move_that_was_planned_before_a_pause_does_not_start() {
-    let mut rows = grid(4, 16, 3);
-    let mut liveness = all_alive(&rows);
-    liveness.alive.remove(&NodeId(22));
-    liveness.gone.insert(NodeId(22));
-    for repairs_too in [false, true] {
-        let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
-        let is_written = |mut rows: Rows| plan.changes.iter().all(|change| rows.write(change).is_ok());
-        assert!(!plan.begun.is_empty() && is_written(rows.clone()));
-        rows.write_all(&super::super::pause(&rows.view(), "ann", 5, repairs_too).expect("encodes"));
-        assert!(!is_written(rows.clone()), "repairs_too: {repairs_too}");
-    }
-}
-
-#[test]
-fn only_repairs_proceed_while_movement_is_paused() {
-    let mut rows = grid(4, 16, 3);
-    join(&mut rows, 55, None);
-    let mut liveness = all_alive(&rows);
-    rows.write_all(&plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan").changes);
-    let resting: Vec<PlacementRow> =
-        rows.view().placement.values().map(|placed| placed.row.clone()).filter(PlacementRow::is_moving).collect();
-    assert!(!resting.is_empty() && resting.iter().all(|row| row.why == Some(MoveReason::Share)));
-    let pausing = super::super::pause(&rows.view(), "ann", 5, false).expect("encodes");
-    rows.write_all(&pausing);
-    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
-    assert!(plan.begun.is_empty() && plan.abandoned.is_empty(), "moves in progress are only paused: {plan:?}");
-    // A peer is lost: all its replicas are re-created, including those of partitions with a paused move.
-    liveness.alive.remove(&NodeId(22));
-    liveness.gone.insert(NodeId(22));
-    let lost = rows.view().held_by(NodeId(22)).filter(|(group, _)| *group != GroupId::META).count();
-    let mut begun = 0;
-    for _ in 0..20 {
-        let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
-        assert!(plan.begun.iter().all(|planned| planned.why == MoveReason::Lost), "{:?}", plan.begun);
-        begun += plan.begun.len();
-        rows.write_all(&plan.changes);
-        let view = rows.view();
-        let repairs = view.placement.values().filter(|placed| placed.row.why == Some(MoveReason::Lost));
-        repairs.for_each(|placed| end(&mut rows, placed.row.group));
-    }
-    assert_eq!(begun, lost);
-    assert!(rows.view().held_by(NodeId(22)).all(|(group, _)| group == GroupId::META));
-    // With the repairs paused, too, nothing moves at all.
-    liveness.alive.remove(&NodeId(33));
-    liveness.gone.insert(NodeId(33));
-    let pausing = super::super::pause(&rows.view(), "ann", 5, true).expect("encodes");
-    rows.write_all(&pausing);
-    let plan = plan_moves(&rows.view(), &liveness, &LIMITS).expect("a plan");
-    assert!(plan.begun.is_empty() && plan.abandoned.is_empty() && plan.waiting > 0, "{plan:?}");
-}
-
-#[cfg(test)]
-mod random;
 
 #[test]
 fn an_abandoned_repair_goes_to_another_node_and_a_switching_move_is_never_abandoned() {

@@ -168,6 +168,7 @@ fn node_message() {
         transfers,
         copy_rate,
         lacks_cpu: false,
+        is_slow: false,
         agreed_ms: None,
     };
     let scan = Position::Scan { revision: 7, after: Bytes::from_static(b"r") };

@@ -51,6 +51,7 @@ impl FlowControl {
     pub fn on_tick(&self, delay: Duration) {
         let share = admission::next_share(self.admitted.load(Relaxed), LoadMonitor::is_overloaded(delay));
         self.admitted.store(share, Relaxed);
+        self.monitor.record_tick(delay);
     }
 
     /// How many requests of a client stream may run concurrently, given the configured limit.

@@ -18,6 +18,8 @@ const LATE_TICK: Duration = Duration::from_millis(100);
 const QUIET_LOG_RATE: f64 = 50.0;
 /// The CPUs are contended when a thread spends this fraction of its time in the run queue.
 const CONTENDED: f64 = 0.2;
+/// A runtime that queues for a CPU is starved when its ticks are this late on average.
+const STARVED_TICK: Duration = Duration::from_millis(50);
 const RUN_QUEUE_SLICE: Duration = Duration::from_millis(500);
 /// The fastest commit time grows by this fraction with each commit, so that it follows a slower network. It takes
 /// tens of thousands of commits before a busy peer mistakes its queues for that.
@@ -67,13 +69,15 @@ pub struct LoadMonitor {
     pub slow_calls: AtomicU64,
     /// The time and the log's entry count at the last sample.
     sampled: Mutex<(Instant, u64)>,
+    /// A moving average over some dozens of ticks.
+    tick_delay: Mutex<Duration>,
 }
 
 impl Default for LoadMonitor {
     fn default() -> Self {
         let sampled = Mutex::new((Instant::now(), 0));
         let (commit_latency, commit_times, commit_counts, slow_calls) = Default::default();
-        LoadMonitor { commit_latency, commit_times, commit_counts, slow_calls, sampled }
+        LoadMonitor { commit_latency, commit_times, commit_counts, slow_calls, sampled, tick_delay: Mutex::default() }
     }
 }
 
@@ -99,6 +103,17 @@ impl LoadMonitor {
     /// Whether the runtime has lately had to queue for a CPU. Always false where the system does not tell.
     pub fn lacks_cpu(&self) -> bool {
         lock(&self.commit_latency).lacks_cpu
+    }
+
+    pub(super) fn record_tick(&self, delay: Duration) {
+        let mut mean = lock(&self.tick_delay);
+        // One long pause must not count as starvation.
+        *mean = (*mean * 31 + delay.min(STARVED_TICK * 4)) / 32;
+    }
+
+    /// Whether the runtime has had too little CPU time for some seconds.
+    pub fn is_starved(&self) -> bool {
+        *lock(&self.tick_delay) >= STARVED_TICK && self.lacks_cpu()
     }
 
     /// Whether a tick that ran this late shows that the runtime is overloaded.
@@ -188,6 +203,18 @@ mod tests {
         clock::sleep(second).await;
         let quiet = monitor.sample(99);
         assert_eq!((quiet.span, quiet.commits, quiet.p99, quiet.log_is_quiet), (second, 0, Duration::ZERO, true));
+    }
+
+    #[test]
+    fn starvation_takes_many_late_ticks_and_a_wait_for_the_cpu() {
+        let monitor = LoadMonitor::default();
+        lock(&monitor.commit_latency).lacks_cpu = true;
+        monitor.record_tick(Duration::from_secs(60));
+        assert!(!monitor.is_starved(), "a pause");
+        (0..40).for_each(|_| monitor.record_tick(Duration::from_millis(90)));
+        assert!(monitor.is_starved());
+        lock(&monitor.commit_latency).lacks_cpu = false;
+        assert!(!monitor.is_starved(), "busy with its own work");
     }
 
     #[cfg(target_os = "linux")]

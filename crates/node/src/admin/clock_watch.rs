@@ -2,6 +2,7 @@
 //! (see `GridClock`). An offset is logged, and from [`MAX_AHEAD_MS`] on the peer is unfit to lead.
 
 use super::status::Status;
+use crate::cluster::wire::StatusReport;
 use keystead_base::clock::{self, ClockReading, WallClock};
 use keystead_base::error::Code;
 use keystead_base::types::{MAX_AHEAD_MS, NodeId};
@@ -40,9 +41,9 @@ impl ClockWatch {
         self.offset_ms().unsigned_abs() >= MAX_AHEAD_MS
     }
 
-    /// Whether another node reports that it is fit to lead. A node that does not respond counts as unfit.
-    pub async fn reports_fit(&self, node: NodeId) -> bool {
-        self.status.report_of(node, false).await.is_some_and(|report| report.trouble.is_none())
+    /// Another node's report, if it responds and is fit to lead.
+    pub async fn report_if_fit(&self, node: NodeId) -> Option<StatusReport> {
+        self.status.report_of(node, false).await.filter(|report| report.trouble.is_none())
     }
 
     /// Runs until the future is dropped.

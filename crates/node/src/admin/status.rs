@@ -77,6 +77,7 @@ impl Status {
             copy_rate: transfers.rate(),
             lacks_cpu: self.hosting.flow.monitor.lacks_cpu(),
             agreed_ms: self.hosting.clock.is_confirmed().then(|| self.hosting.clock.unix_ms()),
+            is_slow: self.directory.slowness().is_some(),
             trouble: self.directory.lost_quorum().or_else(|| self.directory.reason_not_to_lead()),
         }
     }

@@ -49,6 +49,8 @@ pub struct Directory {
     reflected: watch::Sender<u64>,
     /// The health fault that makes this node give up its leaderships, if any.
     trouble: RwLock<Option<String>>,
+    /// Why this node is slow, if it is. It then leads only where no faster peer can.
+    slowness: RwLock<Option<&'static str>>,
     /// Describes the local groups that appear to have lost their quorum permanently.
     lost_quorum: RwLock<Option<String>>,
     /// Number of local replicas that have not caught up since the start; `usize::MAX` until they are first counted.
@@ -79,6 +81,7 @@ impl Directory {
             copies: MapCopies::default(),
             reflected: watch::Sender::new(0),
             trouble: RwLock::default(),
+            slowness: RwLock::default(),
             lost_quorum: RwLock::default(),
             lagging: AtomicUsize::new(usize::MAX),
             stopping: AtomicBool::new(false),
@@ -149,6 +152,15 @@ impl Directory {
         let changed = known.is_some() != trouble.is_some();
         *known = trouble;
         changed
+    }
+
+    pub(crate) fn slowness(&self) -> Option<&'static str> {
+        *self.slowness.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn set_slowness(&self, why: Option<&'static str>) -> bool {
+        std::mem::replace(&mut *self.slowness.write().unwrap_or_else(PoisonError::into_inner), why) != why
     }
 
     /// Why this node should not take on more leaderships, if there is a reason: it is unfit, is shutting down, or has

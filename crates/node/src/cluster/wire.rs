@@ -196,6 +196,9 @@ pub struct StatusReport {
     /// The time that its partitions use, in milliseconds, once it has compared its clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agreed_ms: Option<u64>,
+    /// Whether it is too slow to take leaderships for the sake of balance.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_slow: bool,
 }
 
 /// A leader's request that another replica parks together with it. The response has one boolean per request.

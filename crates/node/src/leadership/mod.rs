@@ -3,3 +3,4 @@
 pub(crate) mod elections;
 pub(crate) mod parking;
 pub(crate) mod preference;
+pub(crate) mod slowness;

@@ -73,6 +73,12 @@ impl<'a> Leading<'a> {
         self.others().into_iter().find(|replica| fit(replica))
     }
 
+    /// The replicas that could take over at once, in order of preference.
+    pub fn alternatives(&self) -> Vec<(ReplicaId, NodeId)> {
+        let may_lead = |(id, node): &(ReplicaId, NodeId)| self.is_fit(*id) && self.has_tasks(*node);
+        self.others().into_iter().filter(|replica| self.status.settled && may_lead(replica)).collect()
+    }
+
     /// Whether this peer lacks a task that another replica's peer has registered.
     pub fn lacks_tasks(&self) -> bool {
         !self.has_tasks(self.directory.me())

@@ -4,13 +4,17 @@
 use super::log_space::LogSpace;
 use crate::admin::clock_watch::ClockWatch;
 use crate::cluster::directory::Directory;
+use crate::cluster::wire::StatusReport;
 use crate::leadership::preference::Leading;
+use crate::leadership::slowness::Slowness;
 use crate::replicas::hosting::{Hosted, Hosting};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Code;
 use keystead_base::types::{GroupId, NodeId};
+use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_storage::log::LogHealth;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +53,9 @@ impl Default for HousekeepingConfig {
     }
 }
 
+/// The reports of the other nodes that were asked in one round; `None` for one that is unfit to lead.
+type Reports = BTreeMap<NodeId, Option<StatusReport>>;
+
 /// Runs a node's periodic maintenance.
 pub struct Housekeeper {
     /// This node's view of the grid.
@@ -76,7 +83,7 @@ impl Housekeeper {
         let mut health = self.hosting.parts.log.health();
         let mut led_since: BTreeMap<GroupId, Instant> = BTreeMap::new();
         let mut before = (self.directory.view(), self.directory.live());
-        let mut log_space = LogSpace::new();
+        let (mut log_space, mut slowness) = (LogSpace::new(), Slowness::default());
         // Each group's checkpoint index as of the last round that examined it.
         let mut checkpoints: BTreeMap<GroupId, u64> = BTreeMap::new();
         loop {
@@ -107,7 +114,14 @@ impl Housekeeper {
                     None => tracing::info!("this peer may lead again"),
                 }
             }
-            let mut fit: BTreeMap<NodeId, bool> = BTreeMap::new();
+            let slow = slowness.check(&self.hosting);
+            if self.directory.set_slowness(slow) {
+                match slow {
+                    Some(why) => tracing::warn!("this peer hands its leaderships to faster ones: {why}"),
+                    None => tracing::info!("this peer is no longer slow"),
+                }
+            }
+            let mut fit = Reports::new();
             let all = self.hosting.all();
             let state_bytes = || all.iter().map(|(_, hosted)| hosted.state.size().1 as u64).sum();
             let needs = log_space.needs(&self.hosting.parts.log, state_bytes);
@@ -151,6 +165,8 @@ impl Housekeeper {
                 } else if hosted.executor.is_unreadable() {
                     tracing::warn!(%group, "giving up a leadership: the replica's state cannot be read");
                     self.transfer_to_successor(&hosted).await;
+                } else if slow.is_some() && self.transfer_to_faster(&hosted, &mut slowness, &mut fit).await {
+                    tracing::info!(%group, "handing a leadership to a faster peer");
                 } else if since.elapsed() >= self.config.settle || Leading::of(&self.directory, &hosted).lacks_tasks() {
                     self.prefer(group, &hosted, &mut fit).await;
                 }
@@ -197,27 +213,41 @@ impl Housekeeper {
         }
     }
 
-    /// Transfers leadership to a preferred replica, if one is fit to lead. `fit` caches the fitness that other nodes
-    /// reported in this round.
-    async fn prefer(&self, group: GroupId, hosted: &Hosted, fit: &mut BTreeMap<NodeId, bool>) {
+    /// Transfers leadership to a preferred replica, if one is fit to lead.
+    async fn prefer(&self, group: GroupId, hosted: &Hosted, fit: &mut Reports) {
         let Some((better, node)) = Leading::of(&self.directory, hosted).better() else { return };
         // Wake the group: a parked group is examined only after a change, and the transfer may take several rounds.
         hosted.group.rouse();
         // On a node that is receiving repair snapshots, client requests and snapshots would delay each other.
-        let receives_repairs = self.hosting.parts.transfers.hurries_to(node);
-        if receives_repairs && !Leading::of(&self.directory, hosted).lacks_tasks() {
+        let must_move = Leading::of(&self.directory, hosted).lacks_tasks();
+        if self.hosting.parts.transfers.hurries_to(node) && !must_move {
             return;
         }
         // A node with a full disk or a wrong clock would transfer the leadership back immediately.
-        let is_fit = match fit.get(&node) {
-            Some(known) => *known,
-            None => self.clock.reports_fit(node).await,
-        };
-        fit.insert(node, is_fit);
-        if is_fit {
+        if self.report_if_fit(node, fit).await.is_some_and(|report| must_move || !report.is_slow) {
             tracing::debug!(%group, %better, "transferring leadership to a preferred replica");
             let _ = hosted.group.transfer_leadership(better).await;
         }
+    }
+
+    async fn report_if_fit<'a>(&self, node: NodeId, fit: &'a mut Reports) -> Option<&'a StatusReport> {
+        match fit.entry(node) {
+            Entry::Occupied(known) => known.into_mut().as_ref(),
+            Entry::Vacant(new) => new.insert(self.clock.report_if_fit(node).await).as_ref(),
+        }
+    }
+
+    /// Transfers leadership to a faster peer. Returns whether there is one.
+    async fn transfer_to_faster(&self, hosted: &Hosted, slowness: &mut Slowness, fit: &mut Reports) -> bool {
+        let mut others = Leading::of(&self.directory, hosted).alternatives();
+        // A released peer would hand the leadership back.
+        others.retain(|(_, node)| self.directory.view().has_version(*node, TABLES_VERSION));
+        for (replica, node) in others {
+            if self.report_if_fit(node, fit).await.is_some_and(|report| slowness.is_faster(node, report)) {
+                return hosted.group.transfer_leadership(replica).await.is_ok();
+            }
+        }
+        false
     }
 
     /// Transfers leadership to the best live voter. Returns false if there is none.

@@ -205,7 +205,7 @@ impl LogCore {
         let batch = self.writer.finish(flags, end, end);
         let began = Instant::now();
         self.segments.write(batch)?;
-        self.shared.synced(began);
+        self.shared.synced(began, self.segments.lag());
         self.sealed = false;
         let mut stats = self.shared.stats();
         stats.syncs += 1;

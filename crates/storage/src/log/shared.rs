@@ -14,7 +14,13 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{oneshot, watch};
+
+/// A write that takes this long, with its sync, is slow.
+const SLOW_WRITE: Duration = Duration::from_millis(200);
+/// How long a slow write says something about the disk.
+const SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// The known replicas.
 #[derive(Default)]
@@ -42,6 +48,8 @@ pub(super) struct Shared {
     stats: Mutex<LogStats>,
     /// The start of measurement, and recent latencies of writes including their sync.
     took: Mutex<(Instant, Lately)>,
+    /// The length of the current series of slow writes, and when the last one ended.
+    slow: Mutex<Option<(u32, Instant)>>,
 }
 
 impl Shared {
@@ -50,7 +58,19 @@ impl Shared {
         let (registry, stats) = (Mutex::new(registry), Mutex::default());
         let took = Mutex::new((Instant::now(), Lately::default()));
         let (opened_at, acknowledged) = Default::default();
-        Shared { queue, files, threads, health, stopped, opened_at, acknowledged, registry, stats, took }
+        Shared {
+            queue,
+            files,
+            threads,
+            health,
+            stopped,
+            opened_at,
+            acknowledged,
+            registry,
+            stats,
+            took,
+            slow: Mutex::default(),
+        }
     }
 
     pub(super) fn registry(&self) -> MutexGuard<'_, Registry> {
@@ -61,12 +81,15 @@ impl Shared {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the latency of a write and sync that started at `began`.
-    pub(super) fn synced(&self, began: Instant) {
+    /// Records the latency of a write and sync that started at `began`, after a simulated disk's `lag`.
+    pub(super) fn synced(&self, began: Instant, lag: Duration) {
         let now = Instant::now();
         let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
         let (start, window) = &mut *took;
         window.took(now - *start, now - began);
+        let mut slow = self.slow.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = slow.filter(|(_, last)| began < *last + SLOW_FOR).map_or(0, |(count, _)| count);
+        *slow = (now - began + lag >= SLOW_WRITE).then_some((before.saturating_add(1), now));
     }
 
     /// Recent latency of writes including their sync.
@@ -259,6 +282,13 @@ impl SharedLog {
     /// Recent latency of writes including their sync.
     pub fn took(&self) -> Took {
         self.shared().took()
+    }
+
+    /// How many writes in a row have taken 200 ms or more. Zero if the last is long ago.
+    #[doc(hidden)]
+    pub fn slow_writes(&self) -> u32 {
+        let slow = *self.shared().slow.lock().unwrap_or_else(PoisonError::into_inner);
+        slow.filter(|(_, last)| last.elapsed() < SLOW_FOR).map_or(0, |(count, _)| count)
     }
 
     /// Writes the queued requests, seals the log and stops it. Later requests fail with `ShuttingDown`.

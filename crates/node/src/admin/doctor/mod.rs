@@ -131,6 +131,7 @@ impl Doctor {
             misplaced,
             stuck_moves,
             away: self.away(),
+            slowness: self.directory.slowness().map(str::to_owned),
             relayed: self.transport.relayed(),
             rebuilding: self.directory.history(|history| history.is_rebuilding()),
         }

@@ -52,6 +52,9 @@ pub struct PeerReport {
     /// Its data directory is an older copy, and some replicas have not been replaced yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rebuilding: bool,
+    /// Why it hands its leaderships to faster peers, if it does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowness: Option<String>,
     /// The peers that it reaches only through a relay, each with that relay.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub relayed: Vec<(NodeId, NodeId)>,
@@ -244,6 +247,7 @@ mod tests {
             stuck_moves: vec![lasting],
             away: vec![Ongoing { what: NodeId(2), for_ms: 22 }],
             rebuilding: false,
+            slowness: None,
             relayed: Vec::new(),
         };
         let bytes = wire::encode(&report).expect("encodes");

@@ -34,6 +34,7 @@ const RULES: &[Rule] = &[
     peers::short_of_memory,
     peers::stuck_code,
     peers::unfit,
+    peers::slow,
     partitions::stalled,
     partitions::lagging,
     partitions::too_few_replicas,

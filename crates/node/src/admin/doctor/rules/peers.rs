@@ -171,3 +171,12 @@ pub(super) fn unfit(observations: &GridObservations) -> Vec<Finding> {
     };
     observations.reports().filter_map(finding).collect()
 }
+
+pub(super) fn slow(observations: &GridObservations) -> Vec<Finding> {
+    let finding = |(peer, report): (&PeerObservations, &PeerReport)| {
+        let what = format!("{} is slow, and leads only where no faster peer can", peer.name);
+        let remedy = "give it a faster disk or more CPU time: it then leads again automatically";
+        Some(Finding::new(Severity::Warning, "slow_peer", what, remedy).shown_by(report.slowness.clone()?))
+    };
+    observations.reports().filter_map(finding).collect()
+}

@@ -96,6 +96,12 @@ fn a_cut_link_is_named_with_its_relay() {
 }
 
 #[test]
+fn a_slow_peer_is_named_with_the_cause() {
+    let slow = |observations: &mut GridObservations| report(observations, 2).slowness = Some("its disk".to_owned());
+    check("slow", slow, &[(Warning, "slow_peer", &["n2 is slow", "its disk"])]);
+}
+
+#[test]
 fn a_change_of_the_partition_count() {
     let begin = |observations: &mut GridObservations| {
         let state = &mut observations.partitioning;

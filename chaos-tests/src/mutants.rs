@@ -129,6 +129,9 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::OutboxNotRerouted, scenario: "pipelines", checks: LEDGER, quick: false },
     Mutant { bug: Bug::SkipBacklog, scenario: "views", checks: &["views equal a recomputation"], quick: false },
     Mutant { bug: Bug::NeverRelay, scenario: "one-cut-link", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::VoteEarly, scenario: "promise-of-a-voter", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::CampaignEarly, scenario: "promise-of-a-candidate", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::OwnPromise, scenario: "short-promise", checks: &["finding"], quick: false },
     Mutant { bug: Bug::TrustOwnClock, scenario: "clock-jumps", checks: &["finding"], quick: false },
 ];
 

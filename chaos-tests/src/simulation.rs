@@ -79,6 +79,11 @@ impl Simulation {
         machine
     }
 
+    /// Gives every message between two hosts this delay.
+    pub fn set_distance(&mut self, one: &str, other: &str, one_way: Duration) {
+        self.sim.set_link_latency(one, other, one_way);
+    }
+
     /// Adds a host that never crashes; the run is over when all clients are.
     pub fn client<F, Fut>(&mut self, name: &str, work: F)
     where

@@ -112,13 +112,19 @@ pub enum Bug {
     SkipBacklog,
     /// Two peers that cannot reach each other look for no relay.
     NeverRelay,
+    /// A voter grants its vote while its promise to the leader lasts.
+    VoteEarly,
+    /// A candidate requests votes while its promise to the leader lasts.
+    CampaignEarly,
+    /// A leader keeps its long read lease although it has named a short promise.
+    OwnPromise,
     /// A leader takes the time from its own clock alone.
     TrustOwnClock,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 53] = [
+    pub const ALL: [Bug; 56] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -171,6 +177,9 @@ impl Bug {
         Bug::OutboxNotRerouted,
         Bug::SkipBacklog,
         Bug::NeverRelay,
+        Bug::VoteEarly,
+        Bug::CampaignEarly,
+        Bug::OwnPromise,
         Bug::TrustOwnClock,
     ];
 
@@ -229,6 +238,9 @@ impl Bug {
             Bug::OutboxNotRerouted => "outbox-not-rerouted",
             Bug::SkipBacklog => "skip-backlog",
             Bug::NeverRelay => "never-relay",
+            Bug::VoteEarly => "vote-early",
+            Bug::CampaignEarly => "campaign-early",
+            Bug::OwnPromise => "own-promise",
             Bug::TrustOwnClock => "trust-own-clock",
         }
     }

@@ -1,20 +1,26 @@
 //! Election state of one replica: last contact with the leader, and the reason for campaigning.
 //!
 //! Incoming Raft messages and failure hints from the node can start a pre-vote round, which has no effect while the
-//! voters' leases are valid. Won elections are counted and logged with their reason. No lease is ever overridden.
+//! voters' promises last. Won elections are counted and logged with their reason.
 
 use super::group::{Group, Leadership};
 use super::network::{self, IncomingSnapshots, kind};
+use super::rpc_codec;
 use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::Backoff;
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
+use keystead_net::peer::RoundTrips;
+use openraft::async_runtime::WatchReceiver;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// After granting a vote, a replica waits this long for that election before it campaigns.
+/// After granting a vote, a replica waits this long and two round trips for that election before it campaigns.
 pub const ELECTION: Duration = Duration::from_millis(200);
+/// How often the election timeout doubles while elections have no winner, as when votes take long to save.
+const MAX_DOUBLINGS: u32 = 3;
 
 /// Why a replica campaigned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,8 +84,25 @@ struct Known {
     contact: LeaderContact,
     /// The reason for the current campaign, if it was triggered explicitly.
     reason: Option<Reason>,
-    /// The term in which this leader last handed over, when, and to whom.
-    handed_over: Option<(u64, Instant, ReplicaId)>,
+    handed_over: Option<Transfer>,
+    /// Whether the node has a hint that the leader has failed.
+    is_leader_suspected: bool,
+    /// The intervals between the leader's messages. Each waits for the answer to the one before it.
+    gaps: RoundTrips,
+    /// When the election timeout last started a campaign, and how many it has started.
+    timed_out: Option<(Instant, u64)>,
+    /// The terms that have begun since there was a leader.
+    leaderless_terms: u32,
+}
+
+/// A leader's last request for a leadership transfer.
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    term: u64,
+    to: ReplicaId,
+    at: Instant,
+    /// When that successor was first named.
+    since: Instant,
 }
 
 /// The election state of one replica.
@@ -87,11 +110,12 @@ struct Known {
 pub(super) struct Campaign {
     known: Mutex<Known>,
     stats: Arc<ElectionStats>,
+    started: Option<Instant>,
 }
 
 impl Campaign {
     pub(super) fn new(stats: Arc<ElectionStats>) -> Arc<Self> {
-        Arc::new(Campaign { known: Mutex::default(), stats })
+        Arc::new(Campaign { known: Mutex::default(), stats, started: Some(Instant::now()) })
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -106,16 +130,24 @@ impl Campaign {
     /// first one's election would compete with it, and the group would be unavailable until one of them won.
     pub(super) fn try_start_transfer(&self, term: u64, to: ReplicaId) -> bool {
         let mut known = self.known();
-        let in_progress = known.handed_over.is_some_and(|(then, at, _)| then == term && at.elapsed() < ELECTION);
+        let (last, at) = (known.handed_over.filter(|last| last.term == term), Instant::now());
+        let in_progress = last.is_some_and(|last| last.at.elapsed() < ELECTION);
         if !in_progress {
-            known.handed_over = Some((term, Instant::now(), to));
+            let since = last.filter(|last| last.to == to).map_or(at, |last| last.since);
+            known.handed_over = Some(Transfer { term, to, at, since });
         }
         !in_progress
     }
 
+    /// Records a transfer in place of one that has failed.
+    pub(super) fn replace_successor(&self, term: u64, to: ReplicaId) {
+        let at = Instant::now();
+        self.known().handed_over = Some(Transfer { term, to, at, since: at });
+    }
+
     /// The successor that was named in this term, and how long ago.
     pub(super) fn successor(&self, term: u64) -> Option<(ReplicaId, Duration)> {
-        self.known().handed_over.filter(|(then, ..)| *then == term).map(|(_, at, to)| (to, at.elapsed()))
+        self.known().handed_over.filter(|last| last.term == term).map(|last| (last.to, last.since.elapsed()))
     }
 
     /// Records a leader change.
@@ -126,12 +158,14 @@ impl Campaign {
         let mut known = self.known();
         let Some((_, node)) = now.leader else {
             known.contact.voted = Some(Instant::now());
+            known.leaderless_terms += 1;
             return;
         };
         let silence = known.contact.heard.map(|at| at.elapsed().as_millis() as u64);
         let reason = known.reason.take().unwrap_or_default();
         let now_heard = Some(Instant::now());
         known.contact = LeaderContact { heard: now_heard, spoke: now_heard, voted: None };
+        known.leaderless_terms = 0;
         drop(known);
         self.stats.leader_changes.fetch_add(1, Relaxed);
         if !now.is_me {
@@ -158,19 +192,32 @@ impl Group {
         from: NodeId,
         receptions: &IncomingSnapshots,
         asked: u8,
-        payload: Bytes,
+        mut payload: Bytes,
     ) -> Result<Bytes> {
+        let (promise, mut admitted) = (self.network.promise(), None);
         match asked {
-            kind::HEARTBEAT | kind::APPEND | kind::SNAPSHOT_CHUNK | kind::SNAPSHOT_END => self.hear(from),
+            kind::HEARTBEAT | kind::APPEND | kind::SNAPSHOT_CHUNK | kind::SNAPSHOT_END => {
+                let is_append = matches!(asked, kind::HEARTBEAT | kind::APPEND);
+                let named = is_append.then(|| rpc_codec::take_promise(&mut payload)).flatten();
+                // openraft rejects a deposed leader, which must not hold up an election.
+                let term = network::term_of_leader(asked, payload.clone())?;
+                if self.saved_vote().is_none_or(|saved| saved.leader_id.term <= term) {
+                    promise.give(term, named.unwrap_or(self.lease))?;
+                }
+                self.hear(from);
+            }
             kind::TRANSFER => self.campaign.set_reason(Reason::HandOver),
-            kind::VOTE | kind::PRE_VOTE
-                if self.lease_state.is_voting_blocked() && !network::is_leadership_transfer(payload.clone()) =>
-            {
-                return Err(network::silent());
+            kind::VOTE | kind::PRE_VOTE if !network::is_leadership_transfer(payload.clone()) => {
+                if asked == kind::PRE_VOTE && self.trusts_leader() {
+                    return Err(Error::new(Code::NotReady, "the replica has heard from its leader lately"));
+                }
+                admitted = Some(promise.admit_vote(network::term_of_candidate(payload.clone())?)?);
+                self.end_openraft_lease().await;
             }
             _ => {}
         }
         let answer = network::dispatch(self.raft(), receptions, self.id(), asked, payload.clone()).await?;
+        drop(admitted);
         if asked == kind::VOTE {
             return self.with_durable_log_end(answer).await;
         }
@@ -201,9 +248,70 @@ impl Group {
     fn hear(&self, from: NodeId) {
         // A deposed leader may still send messages.
         if self.leadership_now().leader.is_some_and(|(_, leader)| leader == from) {
-            let (now, mut known) = (Some(Instant::now()), self.campaign.known());
-            (known.contact.heard, known.contact.spoke) = (now, now);
+            let (now, mut known) = (Instant::now(), self.campaign.known());
+            if let Some(before) = known.contact.heard.filter(|_| !self.is_parked()) {
+                known.gaps.record(now.saturating_duration_since(before), now);
+            }
+            (known.contact.heard, known.contact.spoke) = (Some(now), Some(now));
         }
+    }
+
+    /// How long the leader may be silent before that is suspicious: a lease, or twice the longest recent silence.
+    pub fn patience(&self) -> Duration {
+        self.lease.max(self.campaign.known().gaps.worst(Instant::now()) * 2)
+    }
+
+    /// The longest usual round trip to another voter.
+    pub fn round_trip(&self) -> Duration {
+        let metrics = self.raft().server_metrics();
+        let members = metrics.borrow_watched().membership_config.clone();
+        let voters = members.voter_ids().filter_map(|id| members.membership().get_node(&id));
+        voters.map(|voter| self.network.round_trip(voter.node)).max().unwrap_or_default()
+    }
+
+    /// Tells the replica whether its leader's node appears to have failed.
+    #[doc(hidden)]
+    pub fn set_leader_suspected(&self, is_suspected: bool) {
+        self.campaign.known().is_leader_suspected = is_suspected;
+    }
+
+    /// A short promise can end between two heartbeats. One replica that is cut off must not depose the leader then.
+    fn trusts_leader(&self) -> bool {
+        let follows = self.leadership_now().leader.is_some_and(|(leader, _)| leader != self.replica());
+        let known = self.campaign.known();
+        follows && !known.is_leader_suspected && known.contact.spoke.is_some_and(|at| at.elapsed() < self.lease)
+    }
+
+    /// Whether an election is still far off.
+    pub(super) fn is_leader_heard(&self) -> bool {
+        self.leadership_now().leader.is_some() && self.standing().heard.is_some_and(|at| at.elapsed() < self.lease)
+    }
+
+    /// Whether the election timeout has expired. If so, it starts again.
+    pub(super) fn is_election_due(&self) -> bool {
+        let leadership = self.leadership_now();
+        if leadership.is_me || self.is_parked() || self.is_leader_heard() {
+            return false;
+        }
+        let (patience, round_trip, is_alone) = (self.patience(), self.round_trip(), self.is_only_voter());
+        let mut known = self.campaign.known();
+        let (last, count) = known.timed_out.map_or((None, 0), |(at, count)| (Some(at), count));
+        let LeaderContact { heard, voted, .. } = known.contact;
+        let heard = heard.filter(|_| leadership.leader.is_some()).map(|at| at + patience);
+        // Differs between replicas and between attempts, like a random timeout.
+        let share = (self.replica().wrapping_mul(37) + count * 61 + leadership.term * 29) % 100;
+        let timeout = self.election.0 + (self.election.1 - self.election.0) * share as u32 / 100 + round_trip * 2;
+        let timeout = Backoff::doubling(timeout, MAX_DOUBLINGS).delay(known.leaderless_terms.saturating_sub(1));
+        let since = self.campaign.started.max(last).max(voted).max(heard);
+        let is_due = (is_alone && count == 0) || since.is_some_and(|since| Instant::now() >= since + timeout);
+        if is_due {
+            known.timed_out = Some((Instant::now(), count + 1));
+        }
+        is_due
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.raft().server_metrics().borrow_watched().membership_config.voter_ids().eq([self.replica()])
     }
 
     /// Restarts the leader-silence timer, after a period in which no message was expected.
@@ -216,24 +324,40 @@ impl Group {
         self.campaign.known().contact
     }
 
-    /// How long a voter rejects other candidates after a message from its leader.
+    /// When the replica may take part in an election again, if it has ever been bound.
+    #[doc(hidden)]
+    pub fn promised_until(&self) -> Option<Instant> {
+        self.network.promise().until()
+    }
+
+    /// How long a voter rejects other candidates after a message from its leader that names no shorter time.
     pub fn lease(&self) -> Duration {
         self.lease
     }
 
     /// Runs a pre-vote round and starts an election if a quorum agrees. Does nothing on the leader, or while this
-    /// replica's lease is valid.
+    /// replica's promise lasts.
     ///
     /// # Errors
     /// When the group has stopped.
     pub async fn stand(&self, reason: Reason) -> Result<()> {
         // Do not disrupt an election in progress.
-        let votes = self.standing().voted.is_some_and(|at| at.elapsed() < ELECTION);
-        if self.leadership_now().is_me || votes {
+        let votes = self.standing().voted.is_some_and(|at| at.elapsed() < ELECTION + self.round_trip() * 2);
+        let is_alone = self.is_only_voter();
+        if self.leadership_now().is_me || (votes && !is_alone) {
             return Ok(());
         }
         self.wake();
+        // The only voter requests no votes, so nothing checks it later. A promise to itself binds it to nothing.
+        let (promise, vote) = (self.network.promise(), self.saved_vote());
+        let admitted = match vote.filter(|vote| vote.leader_id.voted_for != self.replica()) {
+            _ if !is_alone => promise.check_may_campaign().map(|()| None),
+            Some(vote) => promise.admit_vote(vote.leader_id.term + 1).map(Some),
+            None => Ok(None),
+        };
+        let Ok(_admitted) = admitted else { return Ok(()) };
         self.campaign.set_reason(reason);
+        self.end_openraft_lease().await;
         let asked = self.raft().trigger().elect(true).await;
         asked.map_err(|error| Error::new(Code::ShuttingDown, format!("group {} has stopped: {error}", self.id())))
     }
@@ -251,5 +375,6 @@ mod tests {
         assert!(campaign.try_start_transfer(5, 2), "no transfer yet in the new term");
         tokio::time::advance(ELECTION).await;
         assert!(campaign.try_start_transfer(5, 2), "the successor was not elected");
+        assert_eq!(campaign.successor(5), Some((2, ELECTION)), "a repetition must not hide that");
     }
 }

@@ -85,11 +85,11 @@ fn raft_append() {
         leader_commit: None,
         entries,
     };
-    let seed = |request: AppendEntriesRequest<TypeConfig>| encode_append(9, &request, 99).expect("encodes");
+    let seed = |request: AppendEntriesRequest<TypeConfig>| encode_append(9, &request, 99, None).expect("encodes");
     let seeds = [seed(append(Vec::new())), seed(append(entries()))];
     Fuzz::new("raft_append", seeds).run(|input| match decode_append(bytes(input)) {
         Ok((target, request)) => {
-            let again = encode_append(target, &request, request.entries.len()).expect("encodes");
+            let again = encode_append(target, &request, request.entries.len(), None).expect("encodes");
             let (back, once_more) = decode_append(again).expect("decodes");
             assert_eq!((back, format!("{once_more:?}")), (target, format!("{request:?}")));
             assert!(fitting(&request.entries, 1000) <= request.entries.len());

@@ -1,7 +1,11 @@
 //! The handle of one running replica, through which higher layers propose, read and change membership. Payloads are
 //! opaque here.
 
-use super::campaign::{Campaign, ElectionStats};
+mod config;
+
+pub use config::{GroupConfig, LeaderObserver};
+
+use super::campaign::Campaign;
 use super::lease::Lease;
 use super::log_store::LogStore;
 use super::machine::{Machine, MachineAdapter, term_of};
@@ -9,18 +13,18 @@ use super::network::GroupNetwork;
 use super::parking::ParkState;
 use super::ticker::HeartbeatSchedule;
 use super::types::{LogId, LogPayload, Outcome, ReplicaNode, TypeConfig, Vote};
-use super::witness::{Watched, Witness};
+use super::witness::Watched;
 use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
-use keystead_base::planted::{self, Loss};
+use keystead_base::planted::{self, Bug, Loss};
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_storage::log::GroupLog;
 use openraft::async_runtime::WatchReceiver;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
-use openraft::{ChangeMembers, Raft, ReadPolicy, ServerState, SnapshotPolicy};
+use openraft::{ChangeMembers, Raft, ReadPolicy, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,89 +32,6 @@ use tokio::sync::watch;
 
 /// A group's openraft instance.
 pub type RaftHandle = Raft<TypeConfig, MachineAdapter>;
-
-/// Timing and limits for all groups of a node.
-#[derive(Clone, Debug)]
-pub struct GroupConfig {
-    /// Heartbeat interval.
-    pub heartbeat: Duration,
-    /// Minimum and maximum election timeout.
-    pub election: (Duration, Duration),
-    /// How long after a quorum acknowledgement a leader serves reads without confirmation. Capped at four fifths of the
-    /// voters' lease. With zero, every read is confirmed.
-    pub read_lease: Duration,
-    /// Maximum entries per AppendEntries; the network adapter limits the bytes.
-    pub max_append_entries: u64,
-    /// Counts the elections of all groups with this configuration.
-    pub elections: Arc<ElectionStats>,
-    /// Called whenever a local replica observes that it is leader. Only the simulator sets it.
-    pub on_leader: Option<LeaderObserver>,
-    /// Observes changes to each local replica's log, vote and state. Only the simulator sets it.
-    pub witness: Option<Witness>,
-}
-
-/// Callback for each leadership, with group, term and replica.
-#[derive(Clone)]
-pub struct LeaderObserver(pub Arc<dyn Fn(GroupId, u64, ReplicaId) + Send + Sync>);
-
-impl std::fmt::Debug for LeaderObserver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("LeaderObserver")
-    }
-}
-
-impl Default for GroupConfig {
-    fn default() -> Self {
-        GroupConfig {
-            // This is also openraft's heartbeat timeout, and a leader without responses rejects writes.
-            heartbeat: Duration::from_millis(200),
-            election: (Duration::from_millis(300), Duration::from_millis(500)),
-            read_lease: Duration::from_millis(400),
-            max_append_entries: 256,
-            elections: Arc::default(),
-            on_leader: None,
-            witness: None,
-        }
-    }
-}
-
-impl GroupConfig {
-    /// This configuration with 1.5 times the timings, for a group that is never parked and is not on the data path.
-    pub fn unhurried(&self) -> Self {
-        let slower = |time: Duration| time * 3 / 2;
-        let election = (slower(self.election.0), slower(self.election.1));
-        GroupConfig { heartbeat: slower(self.heartbeat), election, ..self.clone() }
-    }
-
-    /// A follower that acknowledged an append within this time needs no heartbeat. `None` if skipping one could trigger
-    /// an election.
-    fn heartbeat_suppression_ms(&self) -> Option<u64> {
-        let (heartbeat, election) = (self.heartbeat.as_millis() as u64, self.election.0.as_millis() as u64);
-        // A heartbeat may be late by one tick, a fifth of the interval.
-        (heartbeat * 3 / 2 <= election).then_some(heartbeat / 4)
-    }
-
-    fn openraft(&self, group: GroupId) -> Result<Arc<openraft::Config>> {
-        let config = openraft::Config {
-            cluster_name: format!("group-{group}"),
-            heartbeat_interval: self.heartbeat.as_millis() as u64,
-            election_timeout_min: self.election.0.as_millis() as u64,
-            election_timeout_max: self.election.1.as_millis() as u64,
-            heartbeat_min_interval: self.heartbeat_suppression_ms(),
-            max_payload_entries: self.max_append_entries,
-            // The node's housekeeping schedules checkpoints and purges.
-            snapshot_policy: SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: u64::MAX,
-            install_snapshot_timeout: 60_000,
-            enable_pre_vote: Some(true),
-            // A restart always starts a new run, so leadership must be won again.
-            enable_leader_restore: Some(false),
-            ..openraft::Config::default()
-        };
-        let config = config.validate().map_err(|error| Error::new(Code::InvalidConfig, error.to_string()))?;
-        Ok(Arc::new(config))
-    }
-}
 
 /// The current leader, as known to this replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -211,7 +132,11 @@ pub struct Group {
     leadership: watch::Receiver<Leadership>,
     watcher: clock::JoinHandle<()>,
     pub(super) campaign: Arc<Campaign>,
+    pub(super) network: GroupNetwork,
+    /// How long a promise to the leader lasts.
     pub(super) lease: Duration,
+    pub(super) write_lease: Duration,
+    pub(super) election: (Duration, Duration),
     pub(super) read_lease: Duration,
     pub(super) lease_state: Arc<Lease>,
     pub(super) rest: ParkState,
@@ -236,16 +161,16 @@ impl Group {
         network: GroupNetwork,
         machine: Arc<dyn Machine>,
     ) -> Result<Arc<Self>> {
-        // openraft's lease equals the maximum election timeout.
         let lease = config.election.1;
         let lease_state = network.lease();
-        if log.saved_vote().is_some() {
-            lease_state.block_voting(lease);
+        network.set_heartbeat(config.heartbeat);
+        if let Some(vote) = log.saved_vote().filter(|_| !planted::planted(Bug::VoteAtOnce)) {
+            network.promise().give(vote.leader_id.term, lease)?;
         }
         let watched = Watched::new(config.witness.as_ref(), group, replica);
         let log = log.watched(watched.clone());
         let adapter = MachineAdapter::new(machine.clone(), watched);
-        let raft = Raft::new(replica, config.openraft(group)?, network, log.clone(), adapter)
+        let raft = Raft::new(replica, config.openraft(group)?, network.clone(), log.clone(), adapter)
             .await
             .map_err(|error| fatal(group, error))?;
         let (sender, leadership) = watch::channel(Leadership::default());
@@ -278,7 +203,7 @@ impl Group {
                 }
             }
         });
-        Ok(Arc::new(Group {
+        let started = Arc::new(Group {
             group,
             replica,
             raft,
@@ -287,13 +212,18 @@ impl Group {
             leadership,
             watcher,
             campaign,
+            network,
             lease,
-            read_lease: config.read_lease.min(lease * 4 / 5),
+            write_lease: config.write_lease(),
+            election: config.election,
+            read_lease: config.read_lease.min(super::lease::lease_for(lease)),
             lease_state,
             rest: ParkState::default(),
             heartbeat: config.heartbeat,
             beats: HeartbeatSchedule::default(),
-        }))
+        });
+        started.start_own_timer();
+        Ok(started)
     }
 
     /// The group id.

@@ -17,6 +17,7 @@ mod log_store;
 mod machine;
 pub mod network;
 mod parking;
+mod promise;
 mod rpc_codec;
 mod runtime;
 mod snapshot;

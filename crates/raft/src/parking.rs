@@ -1,6 +1,6 @@
 //! Parking of idle replicas: their timers are stopped, so they use no CPU time.
 //!
-//! The node decides when to park a replica; any local operation or Raft message wakes it. Without openraft's ticks, a
+//! The node decides when to park a replica; any local operation or Raft message wakes it. Without ticks, a
 //! leader sends no heartbeats and a follower never campaigns. Both keep their vote, log and replication state, and
 //! still respond to requests.
 //!
@@ -14,6 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// A heartbeat that arrives within this time of parking may have been sent before the leader's request to park.
 const STALE_HEARTBEAT_WINDOW: Duration = Duration::from_secs(2);
@@ -28,8 +29,10 @@ pub(super) struct ParkState {
     acts: AtomicU64,
     /// The replica was leader when it woke, and no quorum has acknowledged it since.
     unproven: AtomicBool,
-    /// The replica is awake, but its timers are stopped.
+    /// The replica is awake, but the node's tick drives it.
     still: AtomicBool,
+    /// Whether the replica's own timer is stopped, for either reason.
+    pub(super) is_timer_stopped: watch::Sender<bool>,
 }
 
 impl Group {
@@ -55,7 +58,7 @@ impl Group {
         // Under the same lock as in `wake`, so the last caller wins and the ticks agree with the flag.
         let since = self.since();
         if since.is_some() {
-            self.raft().runtime_config().tick(false);
+            self.rest.is_timer_stopped.send_replace(true);
         }
         since.is_some()
     }
@@ -74,7 +77,7 @@ impl Group {
         self.listen_anew();
         self.rest.parked.store(false, SeqCst);
         self.rest.still.store(false, SeqCst);
-        self.raft().runtime_config().tick(true);
+        self.rest.is_timer_stopped.send_replace(false);
         true
     }
 
@@ -86,7 +89,7 @@ impl Group {
         let since = self.since();
         if since.is_none() {
             self.rest.still.store(still, SeqCst);
-            self.raft().runtime_config().tick(!still);
+            self.rest.is_timer_stopped.send_replace(still);
         }
     }
 
@@ -108,7 +111,7 @@ impl Group {
     pub(super) async fn act(&self) {
         self.rouse();
         if self.rest.unproven.swap(false, SeqCst) || self.lease_is_expiring() {
-            let _ = clock::timeout(self.lease, self.prove()).await;
+            let _ = clock::timeout(self.write_lease, self.prove()).await;
         }
     }
 
@@ -118,7 +121,8 @@ impl Group {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let others = metrics.membership_config.membership().voter_ids().nth(1).is_some();
-        others && metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() > self.lease * 9 / 10)
+        others
+            && metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() > self.write_lease * 9 / 10)
     }
 
     /// Wakes the replica before it sends anything: the message wakes the others, which then expect heartbeats.

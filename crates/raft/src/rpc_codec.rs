@@ -12,12 +12,15 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::vote::RaftLeaderId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::time::Duration;
 
 const VERSION: u8 = 1;
 /// Format version of snapshot chunks. The rows come first, followed by the header and its length, so that the rows need
 /// not be copied.
 const PART_VERSION: u8 = 3;
-/// Bytes reserved for that trailing header, excluding the metadata.
+/// Begins an append that names a promise. Its milliseconds follow in 16 bits, and then the append in format 1.
+const PROMISE_VERSION: u8 = 4;
+/// Bytes reserved for a chunk's trailing header, excluding the metadata.
 const PART_TAIL: usize = 64;
 /// Encoded size of an entry, excluding its payload.
 const ENTRY_HEAD: usize = 8 + 8 + 1 + 4;
@@ -189,9 +192,14 @@ pub(super) fn encode_append(
     target: ReplicaId,
     request: &AppendEntriesRequest<TypeConfig>,
     count: usize,
+    promise: Option<Duration>,
 ) -> Result<Bytes> {
     let entries = &request.entries[..count.min(request.entries.len())];
     let mut to = BytesMut::with_capacity(80 + entries.iter().map(entry_bytes).sum::<usize>());
+    if let Some(promise) = promise {
+        to.put_u8(PROMISE_VERSION);
+        to.put_u16_le(u16::try_from(promise.as_millis()).map_err(|_| Error::internal("a promise of over a minute"))?);
+    }
     put_head(&mut to, target);
     put_vote(&mut to, &request.vote);
     put_optional_log_id(&mut to, request.prev_log_id.as_ref());
@@ -201,6 +209,13 @@ pub(super) fn encode_append(
         put_entry(&mut to, entry)?;
     }
     Ok(to.freeze())
+}
+
+/// Takes the promise off the front of an append, if it names one.
+pub(super) fn take_promise(bytes: &mut Bytes) -> Option<Duration> {
+    let [PROMISE_VERSION, low, high, ..] = bytes[..] else { return None };
+    bytes.advance(3);
+    Some(Duration::from_millis(u16::from_le_bytes([low, high]).into()))
 }
 
 /// Decodes an append.
@@ -217,6 +232,11 @@ pub(super) fn decode_append(bytes: Bytes) -> Result<(ReplicaId, AppendEntriesReq
     }
     reader.end()?;
     Ok((target, AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }))
+}
+
+/// The sender's vote, without decoding the rest of the append.
+pub(super) fn vote_of_append(bytes: Bytes) -> Result<Vote> {
+    Reader::request(bytes)?.1.vote()
 }
 
 /// Encodes an append response.

@@ -1,27 +1,29 @@
-//! Replaces openraft's per-replica timers with one tick per node.
+//! Sends a leader's heartbeats and starts an election when a follower's timeout expires, in place of openraft's timers,
+//! which cannot adapt.
 //!
-//! Each replica's timer fires 25 times a second, to check for due heartbeats on a leader and for an election timeout on
-//! a follower. With hundreds of replicas per process, this dominates CPU time under light load. The shared tick sends
-//! the leaders' heartbeats, and enables a follower's own timer once its leader has been silent for half a lease, well
-//! before it could campaign.
-//!
-//! This module never starts an election and ignores parked replicas (see `rest`).
+//! A node drives all its replicas from one tick, because a timer for each of hundreds dominates CPU time under light
+//! load. A replica that no node drives runs a timer of its own. Parked replicas get no ticks.
 
+use super::campaign::Reason;
 use super::group::Group;
 use futures::FutureExt;
 use keystead_base::clock::{self, Instant};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// Tick interval; doubled when idle. The interval plus half a lease must stay below one lease, the earliest time at
-/// which a replica campaigns.
+/// Tick interval; doubled when idle.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a leader that has removed itself has for its transfer.
+const STEP_DOWN_AFTER: Duration = Duration::from_millis(350);
 
 /// A leader's heartbeat schedule.
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatSchedule {
+    /// When the leader saw that it is no longer a member. Replica ids are never reused.
+    removed_at: OnceLock<Instant>,
     /// When heartbeats were last due, or entries were sent in their place.
     last: Mutex<Option<Instant>>,
     /// Whether a heartbeat request is waiting for space in the group's queue.
@@ -34,7 +36,7 @@ impl HeartbeatSchedule {
     fn are_due(&self, every: Duration, now: Instant, reached: impl FnOnce() -> Option<Instant>) -> bool {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         // Round by half a tick; otherwise every heartbeat would be a whole tick late.
-        let is_recent = |at: &Instant| now.saturating_duration_since(*at) + TICK_INTERVAL / 2 < every;
+        let is_recent = |at: &Instant| now.saturating_duration_since(*at) + (TICK_INTERVAL / 2).min(every / 8) < every;
         let recent = last.filter(is_recent).or_else(|| reached().filter(is_recent));
         *last = recent.or(Some(now));
         recent.is_none()
@@ -44,30 +46,73 @@ impl HeartbeatSchedule {
 impl Group {
     /// Runs one tick. Call it every [`TICK_INTERVAL`] while the replica is not parked.
     pub fn pulse(&self) {
-        if self.has_stopped() {
+        // Only the replica's own timer can wait for a campaign to start.
+        self.set_timers_stopped(self.leadership_now().is_me || self.is_leader_heard());
+        self.beat();
+    }
+
+    fn beat(&self) {
+        let leadership = self.leadership_now();
+        if !leadership.is_me || self.has_stopped() {
             return;
         }
-        let leadership = self.leadership_now();
-        let is_heard = || self.standing().heard.is_some_and(|at| at.elapsed() < self.lease() / 2);
-        let follows = !leadership.is_me && leadership.leader.is_some() && is_heard();
-        self.set_timers_stopped(leadership.is_me || follows);
-        if leadership.is_me && self.beats.are_due(self.heartbeat, Instant::now(), || self.acked_by_all_at()) {
+        if self.beats.are_due(self.lease_state.heartbeat(self.heartbeat), Instant::now(), || self.acked_by_all_at()) {
             self.send_heartbeats();
         }
-        if leadership.is_me {
-            self.repeat_transfer(leadership.term);
-        }
+        self.repeat_transfer(leadership.term);
+        self.step_down_if_removed();
+    }
+
+    /// Starts the timer that runs while no tick drives the replica. It ends with the group.
+    pub(super) fn start_own_timer(self: &Arc<Self>) {
+        let (group, mut is_stopped) = (Arc::downgrade(self), self.rest.is_timer_stopped.subscribe());
+        let interval = TICK_INTERVAL.min(self.heartbeat / 4);
+        clock::spawn(async move {
+            while is_stopped.wait_for(|is_stopped| !is_stopped).await.is_ok() {
+                let Some(group) = group.upgrade().filter(|group| !group.has_stopped()) else { return };
+                group.beat();
+                let has_stood = group.is_election_due() && group.stand(Reason::Timeout).await.is_ok();
+                let raft = has_stood.then(|| group.raft().clone());
+                drop(group);
+                // Elections that queue up behind a slow write would each begin a term.
+                if let Some(raft) = raft {
+                    drop(raft.with_raft_state(|_| ()).await);
+                }
+                clock::sleep(interval).await;
+            }
+        });
     }
 
     /// In openraft a leadership transfer never expires: the leader stops its writes and heartbeats, and relies on the
     /// followers' election timers. Parked followers have none, so if they miss the request, the group stays leaderless.
-    /// Any follower that receives the repeated request wakes, even if the successor is dead.
+    /// The leader also refuses its vote to others while its write lease lasts. So the request is repeated, each time
+    /// with the next voter as the successor.
     fn repeat_transfer(&self, term: u64) {
         let Some((to, ago)) = self.campaign.successor(term) else { return };
-        if ago >= self.lease() * 2 && self.campaign.try_start_transfer(term, to) {
-            let raft = self.raft().clone();
-            // A group that has stopped has nothing to transfer.
-            clock::spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
+        if ago < (self.lease() + self.round_trip()) * 2 {
+            return;
+        }
+        let voters = self.status().voters.into_keys().filter(|id| *id != self.replica());
+        let to = voters.min_by_key(|id| (*id <= to, *id)).unwrap_or(to);
+        self.campaign.replace_successor(term, to);
+        let raft = self.raft().clone();
+        // A group that has stopped has nothing to transfer.
+        clock::spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
+    }
+
+    /// openraft lets a leader that has removed itself transfer, and then wait for a heartbeat's timeout. That is too long
+    /// for the requests that it holds.
+    fn step_down_if_removed(&self) {
+        let metrics = self.raft().server_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = &metrics.membership_config;
+        if members.membership().get_node(&self.replica()).is_some() || metrics.committed_membership_config != *members {
+            return;
+        }
+        let (raft, vote, members) = (self.raft().clone(), metrics.vote, *members.log_id());
+        drop(metrics);
+        if self.beats.removed_at.get_or_init(Instant::now).elapsed() >= STEP_DOWN_AFTER + self.round_trip() {
+            clock::spawn(async move { drop(raft.trigger().refresh_server_state(Some(vote), members).await) });
         }
     }
 
@@ -79,7 +124,7 @@ impl Group {
         others.map(|(_, sent)| sent.map(|sent| sent.into_inner())).min().flatten()
     }
 
-    /// Re-enables openraft's timers when the shared tick stops.
+    /// Starts the replica's own timer again when the shared tick stops.
     pub fn mind_own_timers(&self) {
         self.set_timers_stopped(false);
     }

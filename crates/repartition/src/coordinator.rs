@@ -71,7 +71,9 @@ async fn drain(courier: &dyn Courier, plan: &Plan, patience: Duration, is_urgent
 }
 
 async fn seal(courier: &dyn Courier, plan: &Plan) -> Result<Vec<Sealed>> {
-    let sealed = ask_parents::<Option<Sealed>>(courier, plan, Message::Seal(plan.change), SEAL_TIMEOUT).await;
+    // To a parent and on to a child, each of which may finish another batch before it commits.
+    let within = SEAL_TIMEOUT + courier.round_trip() * 6;
+    let sealed = ask_parents::<Option<Sealed>>(courier, plan, Message::Seal(plan.change), within).await;
     let busy = || Error::new(Code::Overloaded, "a partition has begun a transaction just before its seal");
     match sealed.and_then(|sealed| sealed.into_iter().collect::<Option<_>>().ok_or_else(busy)) {
         Err(_) if planted(Bug::CommitUnsealed) => Ok(vec![Sealed::default(); plan.parents.len()]),

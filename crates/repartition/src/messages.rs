@@ -32,6 +32,11 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 pub trait Courier: Send + Sync + 'static {
     /// Sends a step to a partition's leader, with retries, and returns the encoded reply.
     fn send(&self, partition: PartitionId, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>>;
+
+    /// The longest usual round trip between peers.
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// A parent or a child.

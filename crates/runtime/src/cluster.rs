@@ -28,6 +28,11 @@ pub trait Cluster: Send + Sync + 'static {
 
     fn incarnation(&self) -> Incarnation;
 
+    /// The longest usual round trip between peers.
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// The local copy of the cluster metadata.
     fn view(&self) -> Arc<MetaView>;
 

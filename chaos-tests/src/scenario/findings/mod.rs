@@ -79,6 +79,10 @@ pub fn findings() -> Vec<Finding> {
         finding("deposed-home", "A-3, rule: a home's answer is a read", deposed_leader_reads::asked_about_a_claim),
         finding("voter-starts-again", "A-3, rule: a restarted voter is silent", leases::voter_starts_again),
         finding("handed-over", "A-3, rule: no lease outlives a hand-over", leases::handed_over),
+        finding("promise-of-a-voter", "A-3, rule: a bound voter grants no vote", leases::promise_of_a_voter),
+        finding("promise-of-a-candidate", "A-3, rule: a bound voter requests none", leases::promise_of_a_candidate),
+        finding("short-promise", "A-3, rule: a lease rests on the named promise", leases::short_promise),
+        finding("lone-suspicion", "rule: a pre-vote needs the voter's suspicion", leases::lone_suspicion),
         finding("round-begun-before", "A-3, rule: asked after the read arrived", round_begun_before::scenario),
         finding("commit-after-arrival", "A-3 (a-read-any-commit)", commit_after_arrival::scenario),
         finding("read-waits-for-what-it-saw", "A-3 (a-bug-read-before-commit)", read_waits_for_what_it_saw::scenario),
@@ -108,6 +112,8 @@ pub fn findings() -> Vec<Finding> {
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
         finding("one-cut-link", "rule: what a majority can do goes on", progress::one_cut_link),
         finding("clock-jumps", "rule: time follows a majority's clocks", progress::clock_jumps),
+        finding("slow-network", "rule: timeouts follow the round trip", progress::slow_network),
+        finding("slow-disk", "rule: a slow peer leads nothing", progress::slow_disk),
     ];
     all.into_iter().filter(|finding: &Finding| injected::can_run(finding.name)).collect()
 }

@@ -47,13 +47,15 @@ pub(super) const QUIET: Duration = Duration::from_millis(300);
 #[derive(Clone, Copy)]
 pub(super) struct Setting {
     pub(super) peers: usize,
+    /// The round trip between any two peers, if it is not the simulator's usual one.
+    pub(super) round_trip: Option<Duration>,
     /// All faults end at this time, and the run at five times that.
     pub(super) healed_at: Duration,
 }
 
 impl Default for Setting {
     fn default() -> Self {
-        Setting { peers: NAMES.len(), healed_at: HEALED_AT }
+        Setting { peers: NAMES.len(), round_trip: None, healed_at: HEALED_AT }
     }
 }
 
@@ -186,6 +188,9 @@ where
         let nodes = director.clone();
         let run = move |life| peer(life, at, endpoints.clone(), leaders.clone(), (said.clone(), nodes.clone()));
         machines.push(simulation.machine(name, run));
+        for (other, round_trip) in names[..at].iter().zip(setting.round_trip.into_iter().cycle()) {
+            simulation.set_distance(name, other, round_trip / 2);
+        }
     }
     let (tell, done, log, orders) = (said.clone(), finished.clone(), leaders.clone(), director.clone());
     simulation.client("director", move |life| async move {

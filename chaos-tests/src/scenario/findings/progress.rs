@@ -15,7 +15,9 @@ use std::time::Duration;
 
 /// Longer than any script.
 const LASTING: Duration = Duration::from_secs(120);
-const SETTING: Setting = Setting { peers: NAMES.len(), healed_at: LASTING };
+const SETTING: Setting = Setting { peers: NAMES.len(), round_trip: None, healed_at: LASTING };
+/// Until the leaders are where the placement wants them.
+const SETTLING: Duration = Duration::from_secs(8);
 const HOUR_MS: i64 = 3_600_000;
 
 fn seconds(count: u64) -> Duration {
@@ -112,5 +114,44 @@ pub(super) fn clock_jumps(seed: u64) -> Vec<Violation> {
         peers.machines.iter().for_each(|machine| machine.clock().set_skew_ms(HOUR_MS));
         let is_gone = async || client.get(MAP, "k").await.is_ok_and(|entry| entry.is_none());
         within(seconds(3), "the entry expires once all clocks say so", is_gone).await
+    })
+}
+
+/// The grid forms at a round trip of 500 ms, keeps its leaders, loses one and gets that peer back.
+pub(super) fn slow_network(seed: u64) -> Vec<Violation> {
+    direct_on(Setting { round_trip: Some(Duration::from_millis(500)), ..SETTING }, seed, async move |peers| {
+        let client = prepare(&peers).await?;
+        sleep(SETTLING).await;
+        let (leader, leaderships) = (peers.leader(&client).await?, peers.leaders.leaderships());
+        check_progress(&peers, seed as usize % 3, "before").await?;
+        if peers.leaders.leaderships() != leaderships {
+            return Err("a leader has changed without a fault".to_owned());
+        }
+        peers.strike(Fault::Crash(leader, Death::Kill), seconds(25));
+        sleep(seconds(8)).await;
+        check_progress(&peers, (leader + 1) % 3, "without").await?;
+        sleep(seconds(35)).await;
+        check_progress(&peers, leader, "after").await
+    })
+}
+
+pub(super) fn slow_disk(seed: u64) -> Vec<Violation> {
+    direct_on(SETTING, seed, async move |peers| {
+        let client = prepare(&peers).await?;
+        sleep(SETTLING).await;
+        let slow = peers.leader(&client).await?;
+        peers.strike(Fault::SlowDisk(slow, Duration::from_millis(500)), seconds(20));
+        let leads = async || peers.leader(&client).await == Ok(slow);
+        within(seconds(8), "another peer leads", async || !leads().await).await?;
+        for _ in 0..8 {
+            sleep(seconds(1)).await;
+            let began = Instant::now();
+            client.put(MAP, "k", Value::i64(1)).await.map_err(text)?;
+            if began.elapsed() > Duration::from_millis(400) || leads().await {
+                return Err("a write still waits for the slow disk".to_owned());
+            }
+        }
+        within(seconds(3), "doctor names it", async || findings(&client, "slow_peer").await.len() == 1).await?;
+        within(seconds(25), "it leads again", leads).await
     })
 }

@@ -23,6 +23,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 struct State {
     round_trips: RoundTrips,
     relay: Option<NodeId>,
+    /// Whether the last attempt to connect has failed, and nothing has been answered since.
+    is_unreachable: bool,
     /// The connections that have been made.
     connections: u64,
     /// Whether a task is looking after the route.
@@ -45,11 +47,15 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn record_round_trip(&self, sample: Duration) {
-        lock(&self.state).round_trips.record(sample, Instant::now());
+        let mut state = lock(&self.state);
+        state.round_trips.record(sample, Instant::now());
+        state.is_unreachable = false;
     }
 
     pub(super) fn usual_round_trip(&self) -> Duration {
-        lock(&self.state).round_trips.usual()
+        let state = lock(&self.state);
+        // A peer that was slow before it died must not slow the others.
+        if state.is_unreachable { Duration::ZERO } else { state.round_trips.usual() }
     }
 
     /// What is added to each timeout: the call's own round trip, and one that the callee may need for its answer.
@@ -77,6 +83,7 @@ impl Link {
     /// Records that no connection could be made by way of `relay`.
     pub(super) fn failed(self: &Arc<Self>, context: &Arc<Context>, node: NodeId, relay: Option<NodeId>) {
         let mut state = lock(&self.state);
+        state.is_unreachable = true;
         if relay.is_some() && state.relay == relay {
             state.relay = None;
             self.relay_failed.notify_one();

@@ -32,6 +32,7 @@ pub use alarms::FalseAlarms;
 pub use error_codec::{decode_error, encode_error};
 pub use identity::{PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity};
 pub use relay::RELAY;
+pub use round_trips::{MAX_ROUND_TRIP, RoundTrips};
 pub use server::PeerService;
 pub use stats::KindStats;
 pub use transport::PeerTransport;

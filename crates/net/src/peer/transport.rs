@@ -202,9 +202,14 @@ impl PeerTransport {
         slots.links.remove(&node);
     }
 
-    /// The usual round trip to a node; zero until it has been called.
+    /// The usual round trip to a node; zero until it has been called, and while it is unreachable.
     pub fn round_trip(&self, node: NodeId) -> Duration {
         self.slots().links.get(&node).map_or(Duration::ZERO, |link| link.usual_round_trip())
+    }
+
+    /// The longest usual round trip to any node.
+    pub fn longest_round_trip(&self) -> Duration {
+        self.slots().links.values().map(|link| link.usual_round_trip()).max().unwrap_or_default()
     }
 
     /// Records how long a call took that the node answers at once. It keeps a link without control calls measured.

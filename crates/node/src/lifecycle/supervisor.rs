@@ -9,6 +9,7 @@ use crate::control::repartition::Repartitioner;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, ReplicaId};
+use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_meta::{self as meta, MemberRow};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,8 +48,15 @@ impl Node {
             let why = housekeeper.work().await;
             housekeeping.fail(Error::new(Code::DiskFailed, why));
         }));
-        let ticking = self.hosting.clone();
-        self.keep(clock::spawn(async move { ticking.run_ticks().await }));
+        let (ticking, directory, mut known) = (self.hosting.clone(), self.directory.clone(), (0, false));
+        let is_upgraded = move || {
+            let view = directory.view();
+            if view.version != known.0 {
+                known = (view.version, view.members.keys().all(|node| view.has_version(*node, TABLES_VERSION)));
+            }
+            known.1
+        };
+        self.keep(clock::spawn(async move { ticking.run_ticks(is_upgraded).await }));
         let elections = self.elections.clone();
         self.keep(clock::spawn(async move { elections.work().await }));
         let doctor = self.doctor.clone();

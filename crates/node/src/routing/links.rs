@@ -47,6 +47,10 @@ fn content_of(reply: Result<Reply>) -> Result<Bytes> {
 }
 
 impl Courier for RouterLinks {
+    fn round_trip(&self) -> Duration {
+        self.router.upgrade().map_or(Duration::ZERO, |router| router.longest_round_trip())
+    }
+
     fn send(&self, partition: PartitionId, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
         let (router, request) = (self.router.upgrade(), Command::new(Operation::Repartition(step), within));
         let send = async move |router: Option<Arc<Router>>, request| {

@@ -73,6 +73,10 @@ impl Cluster for Peer {
         self.directory.me()
     }
 
+    fn round_trip(&self) -> Duration {
+        self.router.longest_round_trip()
+    }
+
     fn incarnation(&self) -> Incarnation {
         self.directory.greeting().incarnation
     }

@@ -87,7 +87,7 @@ impl Watching {
     }
 
     async fn check(&self, claims: &mut Claims) -> Result<()> {
-        let expires = Instant::now() + CHECK_TIME;
+        let expires = Instant::now() + CHECK_TIME + self.hosting.parts.transport.longest_round_trip() * 3;
         let is_applied_here = |partition: PartitionId, revision: u64| {
             let hosted = self.hosting.get(partition.group());
             hosted.and_then(|hosted| hosted.state.feed().map(|feed| feed.extent().1)).unwrap_or(0) >= revision

@@ -11,7 +11,7 @@ use keystead_base::types::{
 };
 use keystead_net::peer::Lane;
 use keystead_raft::network::{
-    GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, dispatch, kind,
+    GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, kind,
 };
 use keystead_raft::{GroupConfig, LogStore, answer_questions};
 use keystead_storage::backend::{MemoryBackend, ReplicaKey};
@@ -44,7 +44,7 @@ struct TestTransport(NodeId, Arc<Wire>, IncomingSnapshots);
 
 #[async_trait::async_trait]
 impl RaftTransport for TestTransport {
-    async fn call(&self, to: NodeId, _: Lane, group: GroupId, asked: u8, bytes: Bytes, _: Duration) -> Result<Bytes> {
+    async fn call(&self, to: NodeId, _: Lane, _: GroupId, asked: u8, bytes: Bytes, _: Duration) -> Result<Bytes> {
         let cut = lock(&self.1.cut).iter().any(|node| *node == to || *node == self.0);
         let there = lock(&self.1.groups).get(&to).filter(|_| !cut).cloned();
         let there = there.ok_or_else(|| Error::new(Code::PeerUnreachable, "cut off"))?;
@@ -54,7 +54,7 @@ impl RaftTransport for TestTransport {
         }
         match asked {
             kind::CONFIRM => answer_questions(bytes, |_, _| there.saved_vote()),
-            asked => dispatch(there.raft(), &self.2, group, asked, bytes).await,
+            asked => there.receive(self.0, &self.2, asked, bytes).await,
         }
     }
 }
@@ -281,7 +281,8 @@ async fn the_first_write_after_parking_is_not_refused_for_an_expired_lease() {
         let group = three.group(node);
         assert!(group.park(group.acts()), "{node} is parked");
     }
-    clock::sleep(three.group(1).lease() * 2).await;
+    // Longer than the write lease.
+    clock::sleep(three.group(1).lease() * 7).await;
     answer(three.ask(put(2), later()).expect("taken")).await.expect("written");
     assert_eq!(three.stats.fenced.load(Ordering::Relaxed), refused, "a proposal was refused");
 }

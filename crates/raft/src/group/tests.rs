@@ -227,8 +227,7 @@ async fn a_transfer_that_parked_followers_miss_ends_even_if_the_successor_dies()
     let mut groups = Vec::new();
     for replica in 1..=3 {
         let group = start(dir.path(), replica, wire.clone()).await;
-        // Only replica 1 stands for election at first, however slow the machine is.
-        group.raft().runtime_config().elect(replica == 1);
+        // Only replica 1 stands for election at first: the others know no members.
         wire.groups.lock().expect("lock").insert(NodeId(replica), group.clone());
         groups.push(group);
     }
@@ -236,7 +235,6 @@ async fn a_transfer_that_parked_followers_miss_ends_even_if_the_successor_dies()
     eventually("all have applied", || groups.iter().all(|group| group.status().applied > 0)).await;
     let term = groups[0].status().term;
     assert!(groups.iter().all(|group| group.park(group.acts())));
-    groups.iter().for_each(|group| group.raft().runtime_config().elect(true));
 
     assert!(groups[0].transfer_leadership(2).await.expect("asked") && groups[0].is_transferring());
     eventually("both requests are lost", || wire.transfers.load(Relaxed) >= 2).await;

@@ -4,6 +4,8 @@ use super::*;
 use keystead_base::clock::sleep;
 
 const WITHIN: Duration = Duration::from_millis(400);
+const SHORT_PROMISE: Duration = Duration::from_millis(150);
+const SHORT_LEASE: Duration = Duration::from_millis(120);
 const MOMENT: Duration = Duration::from_millis(1);
 
 #[tokio::test(start_paused = true)]
@@ -46,12 +48,17 @@ async fn a_synthesized_response_grants_no_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_replica_does_not_vote_for_one_lease() {
-    let lease = Lease::default();
-    assert!(!lease.is_voting_blocked(), "one that is new has promised nothing");
-    lease.block_voting(WITHIN);
-    sleep(WITHIN - MOMENT).await;
-    assert!(lease.is_voting_blocked());
+async fn a_short_promise_shortens_the_lease_until_a_later_message_is_acknowledged() {
+    let (lease, awake) = (Lease::default(), Instant::now());
     sleep(MOMENT).await;
-    assert!(!lease.is_voting_blocked());
+    let sent = Instant::now();
+    lease.known().short = Some(SHORT_PROMISE);
+    assert_eq!((lease.name_promise(), lease.heartbeat(WITHIN)), (Some(SHORT_PROMISE), WITHIN));
+    sleep(SHORT_LEASE - MOMENT).await;
+    assert!(lease.holds(5, sent, awake, WITHIN) && lease.heartbeat(WITHIN) < SHORT_LEASE / 2);
+    lease.known().short = None;
+    sleep(MOMENT).await;
+    assert_eq!((lease.name_promise(), lease.holds(5, sent, awake, WITHIN)), (None, false));
+    sleep(SHORT_LEASE).await;
+    assert!(lease.holds(5, sent + MOMENT, awake, WITHIN));
 }

@@ -107,10 +107,10 @@ impl ReplicaClient {
 
     /// Fails if this replica may not request votes yet.
     fn check_may_campaign(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Failed> {
-        if request.leadership_transfer || !self.shared.lease.is_voting_blocked() {
+        if request.leadership_transfer {
             return Ok(());
         }
-        Err(RPCError::Unreachable(Unreachable::new(&super::silent())))
+        self.shared.promise.check_may_campaign().map_err(|bound| RPCError::Unreachable(Unreachable::new(&bound)))
     }
 
     /// A small request on the control lane.
@@ -147,8 +147,9 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
             return Ok(answer);
         }
         let config = &self.shared.config;
+        let interval = self.shared.heartbeat.get().copied().unwrap_or(Duration::MAX);
         let (lane, kind, deadline) = match request.entries.is_empty() {
-            true => (Lane::Control, kind::HEARTBEAT, config.heartbeat_timeout),
+            true => (Lane::Control, kind::HEARTBEAT, config.heartbeat_timeout.min(interval)),
             false => (Lane::Append, kind::APPEND, config.append_timeout),
         };
         let call = Call { lane, kind, deadline, action: RPCTypes::AppendEntries };
@@ -156,7 +157,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         let most = if self.lacks_earlier { 0 } else { config.max_append_bytes };
         let count = codec::fitting(&request.entries, most);
         let answer = async {
-            let payload = codec::encode_append(self.target, &request, count)?;
+            let payload = codec::encode_append(self.target, &request, count, self.shared.lease.name_promise())?;
             let (answer, followed) = codec::decode_append_answer(self.send(call, payload).await?)?;
             self.followed.store(followed, Relaxed);
             Ok(answer)

@@ -69,6 +69,20 @@ pub fn is_leadership_transfer(asked: Bytes) -> bool {
     codec::decode_request::<VoteRequest<TypeConfig>>(asked).is_ok_and(|(_, request)| request.leadership_transfer)
 }
 
+/// The term that a request for a vote or pre-vote names.
+pub(crate) fn term_of_candidate(asked: Bytes) -> Result<u64> {
+    Ok(codec::decode_request::<VoteRequest<TypeConfig>>(asked)?.1.vote.leader_id.term)
+}
+
+/// The term of an append, a heartbeat or a part of a snapshot.
+pub(crate) fn term_of_leader(asked: u8, payload: Bytes) -> Result<u64> {
+    let vote = match asked {
+        kind::HEARTBEAT | kind::APPEND => codec::vote_of_append(payload)?,
+        _ => codec::decode_part(payload)?.1.vote,
+    };
+    Ok(vote.leader_id.term)
+}
+
 /// The voter's last log id from a vote response, if the vote was granted.
 pub fn end_of_voter(answer: &Bytes) -> Option<LogId> {
     let answer = codec::decode_answer::<VoteResponse<TypeConfig>>(answer.clone()).ok()?;

@@ -15,21 +15,23 @@ mod transfers;
 
 pub use client::ReplicaClient;
 pub use dispatch::{dispatch, end_of_voter, followed, is_leadership_transfer, lacks_entries, without_end};
+pub(super) use dispatch::{term_of_candidate, term_of_leader};
 pub use incoming::{IncomingSnapshotConfig, IncomingSnapshots};
 pub use transfers::{TransferStatus, Transfers};
 
 use super::lease::Lease;
 use super::log_store::LogStore;
+use super::promise::Promise;
 use super::types::{ReplicaNode, TypeConfig};
 use bytes::Bytes;
 use keystead_base::clock::Threads;
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::Result;
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_net::peer::{Lane, LongCall, PeerTransport};
 use known_ends::KnownEnds;
 use openraft::RaftNetworkFactory;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 // Names of release 0.1.0.
@@ -88,6 +90,11 @@ pub trait RaftTransport: Send + Sync + 'static {
     async fn call_long(&self, to: NodeId, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
         self.call(to, lane, group, call.kind, call.payload, call.deadline).await
     }
+
+    /// The usual round trip to a node, if the transport measures it.
+    fn round_trip(&self, _to: NodeId) -> Duration {
+        Duration::ZERO
+    }
 }
 
 #[async_trait::async_trait]
@@ -107,16 +114,18 @@ impl RaftTransport for PeerTransport {
     async fn call_long(&self, to: NodeId, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
         PeerTransport::call_long(self, to, lane, group, call).await
     }
+
+    fn round_trip(&self, to: NodeId) -> Duration {
+        PeerTransport::round_trip(self, to)
+    }
 }
 
-/// Limits and timeouts for Raft messages. They replace openraft's append timeout of one heartbeat interval, which is
-/// too short for a large append.
+/// Limits and timeouts for Raft messages. The transport extends each timeout on a slow link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftNetworkConfig {
     /// For an append with entries. Default 2 s.
     pub append_timeout: Duration,
-    /// For an append without entries. Default 500 ms; openraft abandons a heartbeat after one heartbeat interval
-    /// regardless.
+    /// For an append without entries. Default 500 ms, and at most the group's heartbeat interval.
     pub heartbeat_timeout: Duration,
     /// For votes and leadership transfers. Default 500 ms.
     pub vote_timeout: Duration,
@@ -161,11 +170,6 @@ impl Default for RaftNetworkConfig {
     }
 }
 
-/// The error for a replica that may not take part in elections just after a restart.
-pub(super) fn silent() -> Error {
-    Error::new(Code::NotReady, "the replica has just started and may still be bound by an earlier lease")
-}
-
 /// What all clients of a group share.
 struct Shared {
     group: GroupId,
@@ -182,8 +186,12 @@ struct Shared {
     log: Option<LogStore>,
     /// The last log ids of the replicas that voted for this one.
     ends: KnownEnds,
-    /// Lease and voting state that this replica's messages affect.
+    /// The read lease, which this replica's messages affect.
     lease: Arc<Lease>,
+    /// Holds back this replica's requests for votes.
+    promise: Promise,
+    /// The group's heartbeat interval. An unanswered heartbeat holds back the next, so it gets no longer than that.
+    heartbeat: OnceLock<Duration>,
 }
 
 /// Makes openraft's clients for one group.
@@ -210,6 +218,8 @@ impl GroupNetwork {
             log: None,
             ends: KnownEnds::default(),
             lease: Arc::default(),
+            promise: Promise::default(),
+            heartbeat: OnceLock::new(),
         }))
     }
 
@@ -227,6 +237,18 @@ impl GroupNetwork {
 
     pub(super) fn lease(&self) -> Arc<Lease> {
         self.0.lease.clone()
+    }
+
+    pub(super) fn set_heartbeat(&self, interval: Duration) {
+        self.0.heartbeat.get_or_init(|| interval);
+    }
+
+    pub(super) fn promise(&self) -> &Promise {
+        &self.0.promise
+    }
+
+    pub(super) fn round_trip(&self, to: NodeId) -> Duration {
+        self.0.transport.round_trip(to)
     }
 
     fn with(self, change: impl FnOnce(&mut Shared)) -> Self {

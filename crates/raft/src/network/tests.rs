@@ -121,7 +121,7 @@ async fn an_append_with_a_gap_is_refused() {
             entries: indexes.into_iter().map(entry).collect(),
             leader_commit: None,
         };
-        let payload = encode_append(2, &request, usize::MAX).expect("encodes");
+        let payload = encode_append(2, &request, usize::MAX, None).expect("encodes");
         let answer = dispatch(group.raft(2), &receptions, GroupId(1), kind::APPEND, payload).await;
         assert!(answer.expect_err("refused").what.contains("gap"));
     }

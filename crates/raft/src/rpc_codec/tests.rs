@@ -54,8 +54,12 @@ fn the_append_format_is_fixed() {
         [le(2), le(6), vec![1], vec![2, 0, 0, 0], b"xy".to_vec()].concat(),
     ]
     .concat();
-    assert_eq!(encode_append(9, &request, 2).expect("encodes"), golden);
-    assert_eq!(encode_append(9, &request, 9).expect("encodes"), golden, "no more than there are");
+    assert_eq!(encode_append(9, &request, 2, None).expect("encodes"), golden);
+    assert_eq!(encode_append(9, &request, 9, None).expect("encodes"), golden, "no more than there are");
+    let promise = Some(Duration::from_millis(300));
+    let mut named = encode_append(9, &request, 2, promise).expect("encodes");
+    assert_eq!(named, [&[4, 0x2C, 1], &golden[..]].concat());
+    assert_eq!((take_promise(&mut named), take_promise(&mut named), named), (promise, None, golden.clone().into()));
     let (target, back) = decode_append(golden.into()).expect("decodes");
     assert_eq!((target, format!("{back:?}")), (9, format!("{request:?}")));
 }
@@ -65,7 +69,7 @@ fn the_membership_format_is_fixed() {
     let entry = entry(1, 0, EntryPayload::Membership(membership(&[3])));
     let request =
         AppendEntriesRequest { vote: vote(1, 3, true), prev_log_id: None, leader_commit: None, entries: vec![entry] };
-    let bytes = encode_append(3, &request, 1).expect("encodes");
+    let bytes = encode_append(3, &request, 1, None).expect("encodes");
     let golden = b"\x82\xA7configs\x91\x91\x03\xA5nodes\x81\x03\x81\xA4node\x1E";
     assert_eq!(&bytes[bytes.len() - golden.len()..], golden);
     assert_eq!(format!("{:?}", decode_append(bytes).expect("decodes").1), format!("{request:?}"));
@@ -168,14 +172,14 @@ fn requests() -> impl Strategy<Value = AppendEntriesRequest<TypeConfig>> {
 proptest! {
     #[test]
     fn any_append_comes_back(target: u64, request in requests()) {
-        let bytes = encode_append(target, &request, request.entries.len()).expect("encodes");
+        let bytes = encode_append(target, &request, request.entries.len(), None).expect("encodes");
         let (to, back) = decode_append(bytes).expect("decodes");
         prop_assert_eq!((to, format!("{back:?}")), (target, format!("{request:?}")));
     }
 
     #[test]
     fn a_cut_append_is_an_error(request in requests(), cut in 0usize..10_000) {
-        let bytes = encode_append(1, &request, request.entries.len()).expect("encodes");
+        let bytes = encode_append(1, &request, request.entries.len(), None).expect("encodes");
         prop_assert!(decode_append(bytes.slice(..cut % bytes.len())).is_err());
     }
 

@@ -183,7 +183,9 @@ impl Runtime {
             for at in (0..requests.len()).filter(|at| is_retried(&answers[*at])) {
                 cluster.leader(host(at)).into_iter().for_each(|node| by_peer.entry(node).or_default().push(at));
             }
-            let timeout = until.saturating_duration_since(Instant::now()).clamp(ATTEMPT / 4, ATTEMPT);
+            // A leader without a lease confirms its leadership first.
+            let timeout =
+                until.saturating_duration_since(Instant::now()).clamp(ATTEMPT / 4, ATTEMPT) + cluster.round_trip() * 2;
             let calls = by_peer.iter().map(|(node, asked)| {
                 let requests = asked.iter().map(|at| requests[*at].clone()).collect();
                 let timeout_ms = timeout.as_millis() as u64;
@@ -237,7 +239,7 @@ impl Runtime {
 
     async fn answer(&self, query: Query) -> Result<Vec<Result<Answer>>> {
         let cluster = &self.env.cluster;
-        let until = Instant::now() + Duration::from_millis(query.timeout_ms).min(ATTEMPT);
+        let until = Instant::now() + Duration::from_millis(query.timeout_ms).min(ATTEMPT + cluster.round_trip() * 2);
         let find = || {
             let view = cluster.view();
             let row = view

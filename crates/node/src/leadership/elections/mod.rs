@@ -58,6 +58,9 @@ impl Elections {
         loop {
             let followers = self.followers();
             let poll = watch.poll(&followers, |group, is_suspected| self.rank(group, is_suspected), Instant::now());
+            for hosted in followers.iter().filter_map(|follower| self.hosting.get(follower.group)) {
+                hosted.group.set_leader_suspected(watch.is_orphaned(hosted.group.id()));
+            }
             for node in poll.silent {
                 self.suspect(node);
             }
@@ -118,6 +121,9 @@ impl Elections {
                 heard: contact.heard,
                 spoke: contact.spoke,
                 lease: hosted.group.lease(),
+                promised_until: hosted.group.promised_until(),
+                patience: hosted.group.patience(),
+                round_trip: hosted.group.round_trip(),
                 voted: contact.voted.filter(|_| leadership.leader.is_none()),
             })
         };

@@ -12,7 +12,7 @@ use keystead_raft::{ELECTION, Reason};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Delay between consecutive replicas in the campaign order. An election takes less than this, even under load.
+/// Delay between consecutive replicas in the campaign order. An election takes less than this and two round trips.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(150);
 /// Backoff before a replica campaigns again after voters refused it because their leases had not expired.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(640));
@@ -41,6 +41,12 @@ pub(super) struct Follower {
     pub(super) spoke: Option<Instant>,
     /// The duration of the replica's lease for its leader.
     pub(super) lease: Duration,
+    /// When its promise ends, which may be earlier than a lease after `heard`.
+    pub(super) promised_until: Option<Instant>,
+    /// The silence that is normal for this leader; at least `lease`.
+    pub(super) patience: Duration,
+    /// The longest round trip to another voter.
+    pub(super) round_trip: Duration,
     /// The time of its latest vote, if no leader has been elected since.
     pub(super) voted: Option<Instant>,
 }
@@ -145,14 +151,19 @@ impl FailureDetector {
     }
 
     /// How long a node must be silent before a hint about it takes effect.
-    fn timeout(&self, node: NodeId, lease: Duration, now: Instant) -> Duration {
-        lease * self.false_alarms.get(&node).map_or(1, |alarms| alarms.factor(now))
+    fn timeout(&self, node: NodeId, lease: Duration, patience: Duration, now: Instant) -> Duration {
+        patience.max(lease * self.false_alarms.get(&node).map_or(1, |alarms| alarms.factor(now)))
     }
 
     /// Records that a group has lost its leader and that no voter holds a lease for it, as in a parked group.
     pub(super) fn orphaned(&mut self, group: GroupId, failed_leader: NodeId, reason: Reason, now: Instant) {
         let orphan = Orphan { failed_leader, reason, since: now, free: true, times: 0, lost: 0, retry_at: now };
         self.orphans.entry(group).or_insert(orphan);
+    }
+
+    /// Whether the last poll found that the group's leader appears to have failed.
+    pub(super) fn is_orphaned(&self, group: GroupId) -> bool {
+        self.orphans.contains_key(&group)
     }
 
     /// Evaluates all local followers. `rank` returns how many replicas of a group campaign before the local one, given
@@ -192,22 +203,23 @@ impl FailureDetector {
     /// Drops hints that have expired or whose node has sent a message since. Adds a hint for each node that is silent
     /// in all groups that it leads.
     fn update_hints(&mut self, followers: &[Follower], poll: &mut PollResult, now: Instant) {
-        let mut leaders: BTreeMap<NodeId, (Instant, Duration, Option<Instant>)> = BTreeMap::new();
+        let mut leaders: BTreeMap<NodeId, (Instant, _, Option<Instant>)> = BTreeMap::new();
         for follower in followers {
             let (Some(leader), Some(heard)) = (follower.leader, follower.heard) else { continue };
-            let known = leaders.entry(leader).or_insert((heard, follower.lease, None));
+            let waits = (follower.lease, follower.patience);
+            let known = leaders.entry(leader).or_insert((heard, waits, None));
             // Use the shortest lease: a node that is silent in all groups is silent in that one too.
-            *known = (known.0.max(heard), known.1.min(follower.lease), known.2.max(follower.spoke));
+            *known = (known.0.max(heard), known.1.min(waits), known.2.max(follower.spoke));
         }
         self.hints.retain(|_, hint| now < hint.since + HINT_TTL);
         self.false_alarms.retain(|_, alarms| alarms.factor(now) > 1);
-        for (node, (heard, lease, spoke)) in leaders {
+        for (node, (heard, (lease, patience), spoke)) in leaders {
             if let Some(spoke) = spoke
                 && self.hints.get(&node).is_some_and(|hint| spoke > hint.since + IN_FLIGHT_GRACE)
             {
                 self.mark_alive(node, spoke);
             }
-            let silent = (heard + self.timeout(node, lease, now) + lease / 5).max(self.grace_until);
+            let silent = (heard + self.timeout(node, lease, patience, now) + lease / 5).max(self.grace_until);
             if now >= silent {
                 if !self.hints.contains_key(&node) {
                     poll.silent.push(node);
@@ -237,19 +249,21 @@ impl FailureDetector {
     fn campaign_time(&self, follower: &Follower, orphan: &Orphan, rank: usize, now: Instant) -> Instant {
         let free = match follower.voted {
             // Double the timeout after each failed election, in case elections are slow, for example under load.
-            Some(voted) => voted + Backoff::doubling(ELECTION, 4).delay(orphan.lost),
+            Some(voted) => voted + Backoff::doubling(ELECTION + follower.round_trip * 2, 4).delay(orphan.lost),
             None if orphan.free => orphan.since,
             None => {
                 // False alarms come from silence under CPU pressure. They do not extend the timeout for a broken
                 // connection, which indicates a process exit.
-                let timeout = match orphan.reason {
-                    Reason::Connection => follower.lease,
-                    _ => self.timeout(orphan.failed_leader, follower.lease, now),
+                let timeout = self.timeout(orphan.failed_leader, follower.lease, follower.patience, now);
+                let free = match orphan.reason {
+                    Reason::Connection => follower.promised_until,
+                    _ => follower.heard.map(|heard| heard + timeout),
                 };
-                follower.heard.map_or(orphan.since, |heard| (heard + timeout).max(orphan.since))
+                free.map_or(orphan.since, |free| free.max(orphan.since))
             }
         };
-        free.max(self.grace_until) + CAMPAIGN_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX).min(16)
+        free.max(self.grace_until)
+            + (CAMPAIGN_STAGGER + follower.round_trip * 2) * u32::try_from(rank).unwrap_or(u32::MAX).min(16)
     }
 }
 

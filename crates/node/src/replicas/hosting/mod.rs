@@ -26,8 +26,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Up to this many unparked replicas run their own timers, which costs almost nothing.
+/// Leaders ask for a short promise while at most this many replicas are unparked, and peers are this near. Otherwise
+/// short read leases would need too many heartbeats, or expire on the way.
 const FEW_AWAKE: usize = 16;
+const NEAR: Duration = Duration::from_millis(20);
 
 /// Tick interval while only the meta group, which has longer timeouts, is unparked. Wake-ups are most of the work of an
 /// idle peer.
@@ -306,9 +308,9 @@ impl Hosting {
         Ok(())
     }
 
-    /// Drives the unparked replicas from one shared tick when there are many of them or the peer is idle. Runs until
-    /// the future is dropped.
-    pub async fn run_ticks(&self) {
+    /// Drives the unparked replicas from one shared tick. `is_upgraded` tells whether all members know short promises.
+    /// Runs until the future is dropped.
+    pub async fn run_ticks(&self, mut is_upgraded: impl FnMut() -> bool) {
         let mut pause = TICK_INTERVAL;
         // A simulation must not depend on the machine's load.
         let mut probe = (!self.parts.ports.threads.inline()).then(RunQueueProbe::open).flatten();
@@ -320,9 +322,13 @@ impl Hosting {
             let awake = self.awake();
             let all_parked = awake.iter().all(|(group, _)| *group == GroupId::META);
             pause = if all_parked { IDLE_TICK } else { TICK_INTERVAL };
-            for (_, hosted) in &awake {
-                let shared_tick = all_parked || awake.len() > FEW_AWAKE;
-                if shared_tick { hosted.group.pulse() } else { hosted.group.mind_own_timers() }
+            let is_short = !all_parked
+                && awake.len() <= FEW_AWAKE
+                && self.parts.transport.longest_round_trip() < NEAR
+                && is_upgraded();
+            for (group, hosted) in &awake {
+                hosted.group.set_short_promise(is_short && *group != GroupId::META);
+                hosted.group.pulse();
             }
         }
     }

@@ -61,7 +61,7 @@ impl Gate {
 
     async fn confirm(&self, node: NodeId) -> Result<()> {
         let turn = self.asking.lock().unwrap_or_else(PoisonError::into_inner).entry(node).or_default().clone();
-        let asked = clock::timeout(REQUEST_TIMEOUT, async {
+        let asked = clock::timeout(REQUEST_TIMEOUT + self.transport.round_trip(node) * 4, async {
             let _turn = turn.lock().await;
             if self.is_confirmed_by(node) { Ok(()) } else { self.ask(node).await }
         });
@@ -115,5 +115,9 @@ impl RaftTransport for Gate {
     async fn call_long(&self, to: NodeId, lane: Lane, group: GroupId, call: LongCall) -> Result<Bytes> {
         self.pass(to).await?;
         self.transport.call_long(to, lane, group, call).await
+    }
+
+    fn round_trip(&self, to: NodeId) -> Duration {
+        self.transport.round_trip(to)
     }
 }

@@ -154,8 +154,10 @@ async fn ask_all(identity: &Identity, settings: &NodeSettings, ports: &Ports) ->
 
 /// Fetches the record of the peer at an address, if it responds. Fails only if it has this peer's identity.
 async fn ask_address(transport: &PeerTransport, me: NodeId, address: &str) -> Result<Seen> {
+    // The round trip is not known yet, and the first call needs three. A dead address fails sooner, when it is dialled.
+    let within = |kind| if kind == kind::HELLO { REQUEST_TIMEOUT * 3 } else { REQUEST_TIMEOUT };
     let call =
-        |kind, payload| transport.call_address(address, Lane::Control, GroupId::META, kind, payload, REQUEST_TIMEOUT);
+        |kind, payload| transport.call_address(address, Lane::Control, GroupId::META, kind, payload, within(kind));
     match call(kind::HELLO, Bytes::new()).await {
         Ok((peer, _)) if peer.node == me => {
             let what = format!("the data directory is a copy of that of peer {}, which runs at {address}", peer.name);

@@ -124,9 +124,11 @@ impl Router {
             }
             Route::There(node) if hops == 0 => {
                 let span = spans::attempt("forward", Kind::Client, group, request);
+                // A write may wait for the batch before it, and then needs a round trip of its own.
+                let time = tries.time() + self.hosting.parts.transport.round_trip(node) * 2;
                 let answer = tokio::select! {
                     biased;
-                    answer = self.forward(node, group, request, left.min(tries.time()), left, &span) => answer,
+                    answer = self.forward(node, group, request, left.min(time), left, &span) => answer,
                     () = self.leader_changed(group, node) => {
                         Err(Error::new(Code::OutcomeUnknown, "leadership changed during the request").at(group_name(group)))
                     }

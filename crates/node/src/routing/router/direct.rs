@@ -49,7 +49,7 @@ impl Router {
     /// Whether [`Router::catch_up`] is known to have nothing to wait for, because this peer leads the metadata.
     pub fn is_caught_up(&self) -> bool {
         static MAP: LazyLock<MapDescriptor> = LazyLock::new(meta_map);
-        static REQUEST: LazyLock<Command> = LazyLock::new(catch_up_request);
+        static REQUEST: LazyLock<Command> = LazyLock::new(|| catch_up_request(Duration::ZERO));
         let Route::Here(hosted) = self.route(GroupId::META, 0) else { return false };
         hosted.executor.get_now(&MAP, &REQUEST).is_some_and(|reply| self.directory.reflects(reply.served.applied))
     }

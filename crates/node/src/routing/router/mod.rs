@@ -62,14 +62,14 @@ impl Drop for InFlightGuard<'_> {
 }
 
 /// A read whose reply says how far the metadata has come.
-fn catch_up_request() -> Command {
+fn catch_up_request(within: Duration) -> Command {
     Command {
         affinity: Some(Bytes::new()),
         op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") }.into(),
         read: ReadLevel::Linearizable,
         ack: AckLevel::MajorityFsync,
         stamp: None,
-        deadline_ms: CATCH_UP.as_millis() as u32,
+        deadline_ms: within.as_millis() as u32,
     }
 }
 
@@ -243,8 +243,9 @@ impl Router {
     /// # Errors
     /// Errors from the meta group; `NotReady` if the local copy is lagging.
     pub async fn catch_up(&self) -> Result<()> {
-        let expires = Instant::now() + CATCH_UP;
-        let request = catch_up_request();
+        // To the leader, from there to a quorum, and for the entries that this replica lacks.
+        let within = CATCH_UP + self.longest_round_trip() * 4;
+        let (expires, request) = (Instant::now() + within, catch_up_request(within));
         // Boxed because the call is recursive: executing a request may call this, which executes a request.
         let reply = Box::pin(self.execute_in(GroupId::META, request, Some(meta_map()), 0, expires)).await?;
         let mut reflected = self.directory.reflected();
@@ -252,6 +253,11 @@ impl Router {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Error::new(Code::NotReady, "the local copy of the cluster metadata is lagging")),
         }
+    }
+
+    /// The longest usual round trip to another peer.
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        self.hosting.parts.transport.longest_round_trip()
     }
 
     /// This node's view of the grid.

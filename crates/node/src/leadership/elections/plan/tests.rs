@@ -16,6 +16,9 @@ fn follower(group: u32, heard: Instant) -> Follower {
         heard: Some(heard),
         spoke: Some(heard),
         lease: LEASE,
+        promised_until: Some(heard + LEASE),
+        patience: LEASE,
+        round_trip: Duration::ZERO,
         voted: None,
     }
 }
@@ -50,6 +53,30 @@ async fn a_replica_campaigns_when_its_lease_expires_and_the_others_in_order() {
         watch.hint(LEADER, Reason::Connection, start);
         let campaigned = campaigns(&mut watch, &followers, start, rank);
         assert_eq!(campaigned, (ms(at), vec![(GroupId(1), Reason::Connection)]), "turn {rank}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_broken_connection_is_acted_on_when_a_short_promise_ends() {
+    let start = Instant::now();
+    let followers = [Follower { promised_until: Some(start + ms(150)), ..follower(1, start) }];
+    for (reason, at) in [(Reason::Connection, 150), (Reason::Silence, 500)] {
+        let mut watch = FailureDetector::new(start);
+        watch.hint(LEADER, reason, start);
+        assert_eq!(campaigns(&mut watch, &followers, start, 0).0, ms(at), "{reason:?}");
+    }
+}
+
+#[tokio::test]
+async fn on_a_slow_network_silence_and_turns_are_longer_but_a_broken_connection_counts_at_once() {
+    let start = Instant::now();
+    let followers = [Follower { patience: ms(1_100), round_trip: ms(500), ..follower(1, start) }];
+    for (reason, rank, at) in
+        [(Reason::Silence, 0, 1_100), (Reason::Connection, 0, 500), (Reason::Connection, 1, 1_650)]
+    {
+        let mut watch = FailureDetector::new(start);
+        watch.hint(LEADER, reason, start);
+        assert_eq!(campaigns(&mut watch, &followers, start, rank).0, ms(at), "{reason:?}, turn {rank}");
     }
 }
 
@@ -127,7 +154,7 @@ async fn a_false_alarm_extends_the_silence_timeout() {
     let mut watch = FailureDetector::new(start);
     watch.hint(LEADER, Reason::Silence, start);
     watch.connected(LEADER, Incarnation(1), start + ms(300));
-    assert_eq!((watch.timeout(LEADER, LEASE, start + ms(400)), watch.hints.len()), (LEASE, 0));
+    assert_eq!((watch.timeout(LEADER, LEASE, LEASE, start + ms(400)), watch.hints.len()), (LEASE, 0));
 }
 
 #[tokio::test]
@@ -141,7 +168,7 @@ async fn a_peer_that_restarts_immediately_has_lost_its_leaderships() {
     assert_eq!(campaigned, (ms(300), vec![(GroupId(1), Reason::Connection)]));
     // A further connection to the restarted peer does not refute the hint, and is not a false alarm.
     watch.connected(LEADER, Incarnation(2), start + ms(600));
-    assert_eq!(watch.timeout(LEADER, ms(500), start + ms(600)), ms(500));
+    assert_eq!(watch.timeout(LEADER, LEASE, LEASE, start + ms(600)), ms(500));
     assert!(watch.hints.contains_key(&LEADER));
     // The peer is killed again: the hint restarts now and does not expire with the first one.
     watch.hint(LEADER, Reason::Connection, start + ms(2_900));

@@ -16,6 +16,7 @@ from peers import TIMEOUT, Peers, Proxy, eventually, free_addresses
 import keystead
 from keystead import ABSENT, INT, MSGPACK, TEXT, Client, Pipeline
 from keystead import _pb as pb
+from keystead._failure import AttemptError
 
 T = TypeVar("T")
 
@@ -194,3 +195,17 @@ def test_counts_are_exact_through_a_frozen_peer_a_killed_leader_and_a_join(tmp_p
 
         # The client has learnt of the new peer, which was not among its endpoints.
         eventually(lambda: counters.get_many(keys) and peers.addresses[joined] in grid._transport.routes.peers)
+
+
+def test_a_request_that_is_shed_with_all_its_time_is_not_retried(proxied: Client) -> None:
+    is_long = []
+
+    def attempt(_address: str, seconds: float) -> None:
+        is_long.append(seconds > 3)
+        error = keystead.UnavailableError("KS3007", "the queue is too long: the wait would be 90000 ms")
+        raise AttemptError(error, retry=True, move=False)
+
+    for _ in range(2):
+        with pytest.raises(keystead.UnavailableError, match="KS3007"):
+            proxied.with_timeout(50)._transport.retry(attempt, changes=True)
+    assert is_long == [False, True, True]

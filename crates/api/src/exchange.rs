@@ -1,7 +1,8 @@
 //! Serves one bidirectional stream: many requests in flight, replies in completion order.
 //!
 //! Requests start in stream order, so a client's writes to a key reach the grid in order. At most `stream_in_flight`
-//! run concurrently; the rest stay unread in the network. Each outgoing message batches the replies that are ready.
+//! run concurrently; the rest stay unread in the network. While the peer is overloaded fewer run, but as many are read,
+//! so that their deadlines count the wait. Each outgoing message batches the replies that are ready.
 //!
 //! The stream ends when the client closes it and every request has a reply, when the client disconnects, or when the
 //! client reads no reply for too long, which discards its buffered replies. On shutdown, and when the client's
@@ -12,9 +13,10 @@ use super::guard::{overloaded, transport_error};
 use super::in_flight::InFlight;
 use super::wire;
 use futures::{Stream, TryStreamExt};
-use keystead_base::clock;
+use keystead_base::clock::{self, Instant};
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::check_wait;
 use keystead_base::types::{Command, Reply};
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -29,7 +31,7 @@ const WAITING_MESSAGES: usize = 4;
 /// How often a throttled stream rechecks its concurrency limit.
 const LIMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Budget for the in-flight replies of one client, estimated from recent reply sizes. A slow or stalled client holds
-/// about this much memory, plus the buffered messages.
+/// about this much memory, plus the buffered messages. It also bounds the requests that are read ahead.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
 /// The estimated reply size before the first reply.
 const FIRST_GUESS_BYTES: usize = 32 << 10;
@@ -126,6 +128,18 @@ enum Ended {
     ClientStalled,
 }
 
+fn bytes_of(request: &Result<Command>) -> usize {
+    request.as_ref().map_or(0, |request| request.op.footprint().size())
+}
+
+/// Takes the time that a request has waited in its stream off its deadline, or sheds it if too little would be left.
+fn after_wait(mut request: Command, waited: Duration) -> Result<Command> {
+    let time = Duration::from_millis(request.deadline_ms.into());
+    check_wait(waited, 1, time)?;
+    request.deadline_ms = request.deadline_ms.saturating_sub(waited.as_millis() as u32).max(1);
+    Ok(request)
+}
+
 async fn run<L: Lane>(
     mut inbound: impl Inbound<L::In>,
     edge: Edge,
@@ -139,56 +153,67 @@ async fn run<L: Lane>(
     let mut logged_out = std::pin::pin!(requester.logged_out());
     let mut refusal = None;
     let mut running = InFlight::<L>::new(edge);
-    let mut backlog = VecDeque::new();
+    let (mut backlog, mut backlog_bytes) = (VecDeque::<(L::Tag, Result<Command>, Instant)>::new(), 0);
     let mut open = true;
     let mut reply_bytes_estimate = FIRST_GUESS_BYTES;
     while open || !running.is_empty() || !backlog.is_empty() {
-        let allowed = service.at_once(limits.stream_in_flight);
+        let (allowed, now) = (service.at_once(limits.stream_in_flight), Instant::now());
         let at_once = (IN_FLIGHT_BYTES / reply_bytes_estimate.max(1)).clamp(1, allowed);
         while running.len() < at_once
-            && let Some((tag, request)) = backlog.pop_front()
+            && let Some((tag, request, read_at)) = backlog.pop_front()
         {
-            running.begin(tag, request);
+            backlog_bytes -= bytes_of(&request);
+            running.begin(tag, request.and_then(|request| after_wait(request, now.saturating_duration_since(read_at))));
         }
+        let has_room = match allowed < limits.stream_in_flight {
+            true => running.len() + backlog.len() < limits.stream_in_flight && backlog_bytes < IN_FLIGHT_BYTES,
+            false => backlog.is_empty() && running.len() < at_once,
+        };
         tokio::select! {
-            biased;
-            () = sender.closed() => return Ended::Done,
-            () = stopping.cancelled(), if open => open = false,
-            error = &mut logged_out, if open => (open, refusal) = (false, Some(error)),
-            (first, mut bytes) = running.next(), if !running.is_empty() => {
-                let mut items = vec![first];
-                while items.len() < limits.stream_reply_batch
-                    && bytes < limits.stream_reply_bytes
-                    && let Some((item, more)) = running.ready()
-                {
-                    items.push(item);
-                    bytes += more;
-                }
-                // The estimate rises immediately and decays gradually.
-                let mean = bytes / items.len();
-                reply_bytes_estimate = mean.max((7 * reply_bytes_estimate + mean) / 8);
-                match clock::timeout(slow, sender.send(Ok(L::join(items)))).await {
-                    Ok(Ok(())) => {}
-                    Ok(Err(_)) => return Ended::Done,
-                    Err(clock::Elapsed) => return Ended::ClientStalled,
-                }
-            }
-            // The limit may rise again even if this stream gets no reply.
-            () = clock::sleep(LIMIT_POLL_INTERVAL), if allowed < limits.stream_in_flight && running.len() >= at_once => {}
-            message = inbound.try_next(), if open && backlog.is_empty() && running.len() < at_once => {
-                match message {
-                    Ok(Some(message)) => backlog.extend(L::split(message, &limits)),
-                    Ok(None) => open = false,
-                    // The message could not be decoded or the connection broke. Report it if the client is still
-                    // connected, and end the stream, since request ids may have been lost.
-                    Err(status) => {
-                        let status = transport_error(&status).map_or(status, |error| wire::status(&error));
-                        drop(sender.try_send(Err(status)));
-                        return Ended::Done;
+                    biased;
+                    () = sender.closed() => return Ended::Done,
+                    () = stopping.cancelled(), if open => open = false,
+                    error = &mut logged_out, if open => (open, refusal) = (false, Some(error)),
+                    (first, mut bytes) = running.next(), if !running.is_empty() => {
+                        let mut items = vec![first];
+                        while items.len() < limits.stream_reply_batch
+                            && bytes < limits.stream_reply_bytes
+                            && let Some((item, more)) = running.ready()
+                        {
+                            items.push(item);
+                            bytes += more;
+                        }
+                        // The estimate rises immediately and decays gradually.
+                        let mean = bytes / items.len();
+                        reply_bytes_estimate = mean.max((7 * reply_bytes_estimate + mean) / 8);
+                        match clock::timeout(slow, sender.send(Ok(L::join(items)))).await {
+                            Ok(Ok(())) => {}
+                            Ok(Err(_)) => return Ended::Done,
+                            Err(clock::Elapsed) => return Ended::ClientStalled,
+                        }
+                    }
+                    // The limit may rise again even if this stream gets no reply.
+                    () = clock::sleep(LIMIT_POLL_INTERVAL), if allowed < limits.stream_in_flight && running.len() >= at_once => {}
+                    message = inbound.try_next(), if open && has_room => {
+                        match message {
+                            Ok(Some(message)) => {
+                                let now = Instant::now();
+                                for (tag, request) in L::split(message, &limits) {
+        backlog_bytes += bytes_of(&request);
+        backlog.push_back((tag, request, now));
+        }
+                            }
+                            Ok(None) => open = false,
+                            // The message could not be decoded or the connection broke. Report it if the client is still
+                            // connected, and end the stream, since request ids may have been lost.
+                            Err(status) => {
+                                let status = transport_error(&status).map_or(status, |error| wire::status(&error));
+                                drop(sender.try_send(Err(status)));
+                                return Ended::Done;
+                            }
+                        }
                     }
                 }
-            }
-        }
     }
     if let Some(error) = refusal
         && clock::timeout(slow, sender.send(Err(wire::status(&error)))).await.is_err()
@@ -201,6 +226,15 @@ async fn run<L: Lane>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wait_in_a_stream_counts_against_the_deadline() {
+        let op = keystead_base::types::Op::Get { map: "m".into(), key: "k".into() }.into();
+        let (read, ack) = Default::default();
+        let request = Command { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 };
+        let left = |waited| after_wait(request.clone(), Duration::from_millis(waited)).map(|it| it.deadline_ms).ok();
+        assert_eq!([0, 750, 751].map(left), [Some(1_000), Some(250), None]);
+    }
 
     #[test]
     fn a_disconnected_client_is_noticed_immediately() {

@@ -11,6 +11,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::flow::is_shed;
 use keystead_base::types::{Command, GroupId, Reply};
 use keystead_node::{StreamAnswer, StreamOutcome, StreamReply, spans};
 use std::collections::BTreeMap;
@@ -54,8 +55,8 @@ fn item<L: Lane>(edge: &Edge, tag: &L::Tag, outcome: Result<Reply>) -> (L::Item,
 
 /// Whether a retry through the router would fail in the same way.
 fn is_final(error: &Error) -> bool {
-    error.code.retry() == Retry::Never
-        && !matches!(error.code, Code::NoSuchMap | Code::NoSuchTask | Code::MemberRemoved)
+    let may_differ = matches!(error.code, Code::NoSuchMap | Code::NoSuchTask | Code::MemberRemoved);
+    is_shed(error) || error.code.retry() == Retry::Never && !may_differ
 }
 
 /// The error for a request that its executor did not reply to, with the cause if this peer knows it.

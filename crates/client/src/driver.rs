@@ -3,6 +3,7 @@
 //! It feeds calls, replies, stream failures and placement updates to the core and executes the resulting effects.
 //! Requests that are due at the same time are batched into one message.
 
+use super::admission::{Admission, Ticket};
 use super::config::ClientConfig;
 use super::core::{Call, Core, Effect, LaneKey};
 use super::lane::{self, Outgoing, Requests};
@@ -15,6 +16,7 @@ use keystead_base::types::{Command, HybridTime, Operation, Reply};
 use keystead_wire::report::PlacementTable;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +24,9 @@ use tokio_util::sync::CancellationToken;
 const INPUT_BATCH_SIZE: usize = 1024;
 /// The minimum queue length at which cancelled calls are pruned.
 const MIN_PRUNE_LEN: usize = 1024;
+
+/// The least time between two searches for overdue calls, each of which walks the whole queue.
+const PRUNE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An event for the driver.
 pub(super) enum Input {
@@ -81,9 +86,10 @@ pub(super) struct Driver {
     peers: Arc<Peers>,
     routing_view: Arc<RwLock<RoutingView>>,
     inputs: mpsc::UnboundedSender<Input>,
-    waiters: BTreeMap<u64, Waiter>,
+    admission: Admission,
+    waiters: BTreeMap<u64, (Waiter, Ticket)>,
     /// Calls beyond the in-flight limit, in submission order, which is the order in which writes to a slot take effect.
-    queue: VecDeque<(Box<Call>, Waiter)>,
+    queue: VecDeque<(Box<Call>, Waiter, Ticket)>,
     /// A lower bound on the deadlines of the queued calls.
     queue_deadline: Option<Instant>,
     /// The queue length at which cancelled calls are next pruned.
@@ -107,6 +113,7 @@ impl Driver {
             peers,
             routing_view,
             inputs,
+            admission: Admission::default(),
             waiters: BTreeMap::new(),
             queue: VecDeque::new(),
             queue_deadline: None,
@@ -124,7 +131,7 @@ impl Driver {
         let mut taken = Vec::with_capacity(INPUT_BATCH_SIZE);
         // Starts a placement refresh if the first placement was empty.
         self.core.tick(Instant::now());
-        self.execute();
+        self.execute(Instant::now());
         loop {
             let wakeup = [self.core.next_wakeup(), self.flush_at, self.queue_deadline].into_iter().flatten().min();
             tokio::select! {
@@ -165,16 +172,18 @@ impl Driver {
     fn settle(&mut self, now: Instant) {
         self.end_overdue(now);
         loop {
-            self.execute();
+            self.execute(now);
             if self.queue.is_empty() || self.waiters.len() >= self.config.max_outstanding {
                 break;
             }
             while self.waiters.len() < self.config.max_outstanding
-                && let Some((call, waiter)) = self.queue.pop_front()
+                && let Some((call, waiter, ticket)) = self.queue.pop_front()
             {
                 // A call that was cancelled while queued is never sent.
-                if !waiter.is_closed() {
-                    self.waiters.insert(self.next_id, waiter);
+                if waiter.is_closed() || call.deadline <= now {
+                    self.drop_queued(waiter, &ticket, now);
+                } else {
+                    self.waiters.insert(self.next_id, (waiter, ticket));
                     self.core.submit(self.next_id, *call, now);
                     self.next_id += 1;
                 }
@@ -187,26 +196,42 @@ impl Driver {
 
     /// Fails the queued calls whose deadline has passed.
     fn end_overdue(&mut self, now: Instant) {
-        if self.queue_deadline.is_none_or(|ends| now < ends) {
-            return;
+        if self.queue_deadline.is_some_and(|ends| now >= ends) {
+            self.prune(now);
         }
+    }
+
+    /// Removes the queued calls that are overdue or cancelled.
+    fn prune(&mut self, now: Instant) {
         let all = std::mem::take(&mut self.queue).into_iter();
-        let (over, rest): (VecDeque<_>, VecDeque<_>) = all.partition(|(call, _)| call.deadline <= now);
+        let (over, rest): (VecDeque<_>, VecDeque<_>) =
+            all.partition(|(call, waiter, _)| call.deadline <= now || waiter.is_closed());
         self.queue = rest;
-        self.queue_deadline = self.queue.iter().map(|(call, _)| call.deadline).min();
-        for (_, waiter) in over {
-            waiter.send(Err(Error::new(Code::DeadlineExceeded, "too many requests are outstanding")));
+        self.queue_deadline =
+            self.queue.iter().map(|(call, ..)| call.deadline).min().map(|at| at.max(now + PRUNE_INTERVAL));
+        for (_, waiter, ticket) in over {
+            self.drop_queued(waiter, &ticket, now);
         }
+    }
+
+    fn drop_queued(&mut self, waiter: Waiter, ticket: &Ticket, now: Instant) {
+        let error = Error::new(Code::DeadlineExceeded, "too many requests are outstanding");
+        self.admission.end(ticket, Some(&error), now);
+        waiter.send(Err(error));
     }
 
     fn on_input(&mut self, input: Input, now: Instant) {
         match input {
             Input::Call { call, waiter } => {
+                let ticket = match self.admission.admit(&call, self.core.first_slot_of(call.slot), now) {
+                    Ok(ticket) => ticket,
+                    Err(refusal) => return waiter.send(Err(refusal)),
+                };
                 let ends = self.queue_deadline.map_or(call.deadline, |ends| ends.min(call.deadline));
                 self.queue_deadline = Some(ends);
-                self.queue.push_back((call, waiter));
+                self.queue.push_back((call, waiter, ticket));
                 if self.queue.len() >= self.prune_at {
-                    self.queue.retain(|(_, waiter)| !waiter.is_closed());
+                    self.prune(now);
                     self.prune_at = (self.queue.len() * 2).max(MIN_PRUNE_LEN);
                 }
             }
@@ -219,6 +244,7 @@ impl Driver {
                 }
             }
             Input::LaneDown { lane, epoch, error, connected } => {
+                self.admission.forget();
                 self.core.lane_down(&lane, epoch, &error, connected, now);
             }
             Input::PlacementRefused => self.core.on_placement_refused(now),
@@ -236,7 +262,7 @@ impl Driver {
         }
     }
 
-    fn execute(&mut self) {
+    fn execute(&mut self, now: Instant) {
         for effect in self.core.take_effects() {
             match effect {
                 Effect::Send { lane, epoch, wire_id, request } => self.send(lane, epoch, wire_id, request),
@@ -269,7 +295,8 @@ impl Driver {
                     });
                 }
                 Effect::Answer { id, outcome } => {
-                    if let Some(waiter) = self.waiters.remove(&id) {
+                    if let Some((waiter, ticket)) = self.waiters.remove(&id) {
+                        self.admission.end(&ticket, outcome.as_ref().err(), now);
                         // The caller may have dropped the call; its write still takes effect.
                         waiter.send(outcome);
                     }

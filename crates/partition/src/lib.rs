@@ -20,6 +20,7 @@ pub mod index;
 pub mod journal;
 pub mod operations;
 mod pacer;
+mod queue;
 pub mod redis_value;
 pub mod rows;
 mod sessions;

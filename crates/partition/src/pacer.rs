@@ -103,6 +103,10 @@ impl Pacer {
         self.flow.monitor.lacks_cpu()
     }
 
+    pub(crate) fn note_shed(&self) {
+        self.flow.monitor.shed.fetch_add(1, Relaxed);
+    }
+
     pub(crate) fn note_slow_call(&self) {
         self.flow.monitor.slow_calls.fetch_add(1, Relaxed);
     }

@@ -3,6 +3,7 @@
 
 use keystead_base::clock::Random;
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::is_shed;
 use keystead_base::types::{
     AckLevel, HybridTime, MAX_ABANDONED_RANGES, Numbers, Reply, SessionId, SessionStamp, SlotSet,
 };
@@ -83,7 +84,11 @@ impl Stamped<'_> {
 
 /// Whether an error guarantees that no attempt of the write is still in flight.
 fn is_definite_outcome(error: &Error) -> bool {
-    !matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable | Code::ShuttingDown)
+    is_shed(error)
+        || !matches!(
+            error.code,
+            Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable | Code::ShuttingDown
+        )
 }
 
 impl Drop for Stamped<'_> {
@@ -132,6 +137,14 @@ mod tests {
         // For a replicated map the slot does not determine the partition, so a success elsewhere proves nothing.
         assert_eq!(stamp(&stamper, 1).stamp().given_up, [(2, 6)]);
         open.answered(&written());
+        assert_eq!(stamp(&stamper, 1).stamp().given_up, []);
+    }
+
+    #[test]
+    fn a_write_that_was_shed_is_not_abandoned() {
+        let (stamper, second) = (Stamper::new(&SystemRandom), std::time::Duration::from_secs(1));
+        let _open = stamp(&stamper, 7);
+        stamp(&stamper, 1).answered(&Err(keystead_base::flow::check_wait(second, 9, second).unwrap_err()));
         assert_eq!(stamp(&stamper, 1).stamp().given_up, []);
     }
 

@@ -52,9 +52,14 @@ class AttemptError(Exception):
         self.move = move
         """Whether the next attempt should go to another peer."""
         self.leader = leader
-        self.in_doubt = sent and error.code in _IN_DOUBT
+        self.in_doubt = sent and error.code in _IN_DOUBT and not self.is_shed
         self.untrusted = False
         """Whether this client rejected the peer's certificate."""
+
+    @property
+    def is_shed(self) -> bool:
+        """Whether the request was refused because it would have waited longer than the attempt allowed."""
+        return self.error.code == DEADLINE_EXCEEDED and self.error.cause.startswith("the queue is too long")
 
     @property
     def is_verdict(self) -> bool:

@@ -27,6 +27,8 @@ U = TypeVar("U")
 ATTEMPT_SECONDS = 3.0
 """The time for a first attempt. It doubles after each attempt that uses it up."""
 MAX_ATTEMPT_SECONDS = 48.0
+# For this long after a peer has shed a request, attempts there get all their time, so that none is refused twice.
+PATIENT_SECONDS = 10.0
 GRACE_SECONDS = 0.5
 """How much longer than the peer the client waits, because the peer's own error says more than a timeout."""
 MIN_BACKOFF_SECONDS = 0.01
@@ -60,6 +62,7 @@ class Transport:
         self._clock = GridClock()
         self._sessions = Sessions()
         self._refresh = _RateLimit()
+        self._patient_until: dict[str, float] = {}
 
     def connect(self) -> None:
         placement = self.call("Cluster/Placement", pb.PlacementRequest(), pb.PlacementReply)
@@ -138,12 +141,19 @@ class Transport:
         while True:
             self.channels.check_usable()
             address, started = self.routes.choose(slot, hint=hint, avoid=avoid), time.monotonic()
+            is_patient = started < self._patient_until.get(address, 0.0)
+            seconds = deadline - started if is_patient else min(allowed, deadline - started)
             try:
-                return attempt(address, max(min(allowed, deadline - started), MIN_BACKOFF_SECONDS))
+                return attempt(address, max(seconds, MIN_BACKOFF_SECONDS))
             except AttemptError as error:
                 failure = error
             in_doubt |= changes and failure.in_doubt
-            if not failure.retry:
+            if failure.is_shed:
+                self._patient_until[address] = time.monotonic() + PATIENT_SECONDS
+                if not is_patient:
+                    hint = address
+                    continue
+            if not failure.retry or failure.is_shed:
                 raise unknown_outcome(failure.error) if in_doubt and not failure.is_verdict else failure.error
             # A peer's explanation is more useful than the news that another peer is down or slow.
             vague = failure.error.code in (UNREACHABLE, DEADLINE_EXCEEDED)

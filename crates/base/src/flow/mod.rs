@@ -9,22 +9,28 @@
 //! The policies read no clock and take no lock. [`FlowControl`], the executors' `Pacer` and [`BackgroundThrottle`] hold their state
 //! and apply their decisions. A component that needs to know whether the peer is busy uses these and adds no estimate
 //! of its own.
+//!
+//! `shedding` and `budget` apply to one queue and one sender, in peers and clients alike.
 
 mod admission;
 pub mod background;
 mod backoff;
+mod budget;
 mod latency;
 mod monitor;
+mod shedding;
 mod throttle;
 mod window;
 
 pub use backoff::BackoffLevel;
+pub use budget::RetryBudget;
 pub use keystead_util::Backoff;
 pub use latency::LATENCY_BOUNDS_US;
 pub use latency::{CommitSummary, CommitTimes, LatencySummary, LatencyWindow};
 pub use monitor::LoadSample;
 pub use monitor::RunQueueProbe;
 pub(crate) use monitor::{LoadMonitor, WorkSlice};
+pub use shedding::{ServiceTime, check_wait, is_shed};
 pub use throttle::BackgroundThrottle;
 pub use window::ProposalWindow;
 

@@ -67,6 +67,8 @@ pub struct LoadMonitor {
     pub commit_counts: LatencyCounts,
     /// Tasks and scripts that have run on beside their executors.
     pub slow_calls: AtomicU64,
+    /// The commands that a partition refused because its queue was too long.
+    pub shed: AtomicU64,
     /// The time and the log's entry count at the last sample.
     sampled: Mutex<(Instant, u64)>,
     /// A moving average over some dozens of ticks.
@@ -76,8 +78,8 @@ pub struct LoadMonitor {
 impl Default for LoadMonitor {
     fn default() -> Self {
         let sampled = Mutex::new((Instant::now(), 0));
-        let (commit_latency, commit_times, commit_counts, slow_calls) = Default::default();
-        LoadMonitor { commit_latency, commit_times, commit_counts, slow_calls, sampled, tick_delay: Mutex::default() }
+        let (commit_latency, commit_times, commit_counts, slow_calls, shed, tick_delay) = Default::default();
+        LoadMonitor { commit_latency, commit_times, commit_counts, slow_calls, shed, sampled, tick_delay }
     }
 }
 

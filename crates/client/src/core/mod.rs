@@ -10,6 +10,7 @@
 //! 3. Predecessor chains cover only one slot. A multi-slot write is therefore sent only when no earlier write is
 //!    outstanding in its other slots, and it holds back later writes there.
 
+mod overload;
 mod replies;
 mod routes;
 mod send;
@@ -26,9 +27,10 @@ pub(super) use time::GridTime;
 
 use keystead_base::clock::{Instant, Random};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::flow::Backoff;
+use keystead_base::flow::{Backoff, RetryBudget};
 use keystead_base::types::footprint::Keys;
 use keystead_base::types::{AckLevel, Command, HybridTime, Reply, SessionId, Slot, SlotSet};
+use overload::Patience;
 use session::Sessions;
 use silence::Silences;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -121,6 +123,7 @@ struct Pending {
     next_doublings: u32,
     /// How many times the current attempt's timeout was doubled.
     doublings: u32,
+    patience: Patience,
     /// Failures that count towards the backoff.
     failures: u32,
     /// The peer to try next, after a redirect.
@@ -212,6 +215,7 @@ pub(super) struct Core {
     epochs: BTreeMap<LaneKey, u64>,
     silences: Silences,
     adaptive_timeout: AdaptiveTimeout,
+    budget: RetryBudget,
     effects: Vec<Effect>,
 }
 
@@ -230,6 +234,7 @@ impl Core {
             epochs: BTreeMap::new(),
             silences: Silences::default(),
             adaptive_timeout: AdaptiveTimeout::default(),
+            budget: RetryBudget::default(),
             effects: Vec::new(),
         }
     }
@@ -244,6 +249,11 @@ impl Core {
     /// The peers that are known.
     pub(super) fn peers(&self) -> Vec<Peer> {
         self.routes.peers()
+    }
+
+    /// The first slot of a slot's partition.
+    pub(super) fn first_slot_of(&self, slot: Slot) -> u16 {
+        self.routes.first_slot_of(slot)
     }
 
     /// Submits a call. `id` must increase from call to call.
@@ -266,6 +276,7 @@ impl Core {
             sent_term: 0,
             next_doublings: 0,
             doublings: 0,
+            patience: Patience::default(),
             failures: 0,
             target: None,
             avoid: None,
@@ -325,7 +336,9 @@ impl Core {
             match pending.state.clone() {
                 State::Sent { lane, epoch, at } => {
                     self.set_timer(id, pending.deadline);
-                    self.on_attempt_timeout(id, &lane, epoch, at, now);
+                    if !self.on_overdue(id, &lane, at, now) {
+                        self.on_attempt_timeout(id, &lane, epoch, at, now);
+                    }
                 }
                 State::Waiting { .. } => {
                     // If an earlier write holds it back, it is retried when that write is sent or completes.

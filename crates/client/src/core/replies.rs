@@ -4,7 +4,7 @@ use super::{ATTEMPT_BITS, Core, Effect, LaneKey, Peer, Pending, State};
 use crate::security::is_refusal;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::flow::Backoff;
+use keystead_base::flow::{Backoff, is_shed};
 use keystead_base::types::{Reply, Slot};
 use keystead_wire::report::PlacementTable;
 use std::time::Duration;
@@ -28,6 +28,7 @@ impl Core {
         match outcome {
             Ok(reply) => {
                 self.time.observe(reply.served.time, now);
+                self.budget.earn();
                 let alone = pending.others.is_empty() && pending.request.op.footprint().keys.first().is_some();
                 if alone && pending.failures > 0 {
                     self.routes.answered(pending.slot, &lane.0, reply.served.term, now);
@@ -41,6 +42,7 @@ impl Core {
                 }
                 self.finish(id, Ok(reply), now);
             }
+            Err(error) if is_shed(&error) => self.on_shed(id, lane, error, now),
             Err(error) => self.failed(id, lane, error, now),
         }
     }
@@ -81,7 +83,9 @@ impl Core {
         if error.code == Code::DeadlineExceeded || timed_out {
             pending.next_doublings = pending.doublings + 1;
             self.adaptive_timeout.record_timeout(pending.next_doublings, self.timing.attempt, now);
+            self.budget.spend(now);
         }
+        let end = pending.is_out_of_time(now).then_some(pending.deadline);
         pending.refused += u64::from(error.code == Code::TaskNotCarried);
         let failures = pending.failures;
         let mut pause = Some(failures);
@@ -107,7 +111,7 @@ impl Core {
         if !(says_less && pending.last_error.as_ref().is_some_and(|last| last.code != Code::PeerUnreachable)) {
             pending.last_error = Some(error);
         }
-        let until = now + pause.map_or(Duration::ZERO, |failures| self.backoff(failures));
+        let until = end.unwrap_or_else(|| now + pause.map_or(Duration::ZERO, |failures| self.backoff(failures)));
         self.set_state(id, State::Waiting { until });
         self.pump(id, now);
         self.refresh_if_due(now);

@@ -91,6 +91,10 @@ impl Routes {
         self.ranges.partition_point(|range| range.first_slot <= slot.0).checked_sub(1)
     }
 
+    pub(super) fn first_slot_of(&self, slot: Slot) -> u16 {
+        self.range_of(slot).map_or(0, |at| self.ranges[at].first_slot)
+    }
+
     /// The leader of a slot's partition, if known.
     pub(super) fn leader(&self, slot: Slot) -> Option<&Peer> {
         self.range_of(slot).and_then(|at| self.ranges[at].leader.as_ref())

@@ -1,5 +1,6 @@
 //! Sends calls while preserving the order of writes per slot.
 
+use super::overload::last_attempt;
 use super::{ATTEMPT_BITS, Core, Effect, LaneKind, MAX_DOUBLINGS, State};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
@@ -135,6 +136,7 @@ impl Core {
         let lane = (peer, kind);
         let epoch = self.epochs.get(&lane).copied().unwrap_or(0);
         pending.attempts += 1;
+        pending.patience.is_unchained = false;
         let wire_id = (id << ATTEMPT_BITS) | (pending.attempts & ((1 << ATTEMPT_BITS) - 1));
         pending.sent_term = self.routes.term(pending.slot);
         let left = pending.deadline.saturating_duration_since(now);
@@ -143,7 +145,12 @@ impl Core {
         let learnt = self.adaptive_timeout.doublings(self.timing.attempt, now);
         let learnt = (0..=learnt).rev().find(fits).unwrap_or(0);
         pending.doublings = learnt.max(pending.next_doublings).min(MAX_DOUBLINGS);
-        let left = left.min(pending.attempt_timeout(&self.timing));
+        pending.patience.is_patient |= self.budget.is_spent(now);
+        let left = if pending.patience.is_patient {
+            last_attempt(left)
+        } else {
+            left.min(pending.attempt_timeout(&self.timing))
+        };
         let mut request = pending.request.clone();
         request.stamp = stamp;
         request.deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);

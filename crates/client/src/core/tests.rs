@@ -2,6 +2,7 @@
 //!
 //! Each write must run once, writes to a slot must run in order, and every call must complete.
 
+mod overload;
 mod refusals;
 mod silence;
 

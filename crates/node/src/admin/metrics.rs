@@ -241,6 +241,12 @@ fn readings(node: &Node) -> Vec<Reading> {
         ),
         ("tasks", "Tasks run on this peer", executors.tasks.load(Relaxed), true),
         (
+            "shed_commands",
+            "Commands that were refused because they would have waited too long in their partition's queue",
+            node.hosting.flow.monitor.shed.load(Relaxed),
+            true,
+        ),
+        (
             "slow_calls",
             "Tasks and scripts that ran on beside their partition because they were slow",
             node.hosting.flow.monitor.slow_calls.load(Relaxed),

@@ -29,7 +29,7 @@ const MIN_SAMPLES: u64 = 64;
 pub struct HeatReading {
     /// Commands a second.
     pub per_second: u64,
-    /// Commands that were refused because the mailbox was full, in the same time.
+    /// Commands that were refused because the queue was too long, in the same time.
     pub refused: u64,
     /// The hottest keys, the hottest first.
     pub keys: Vec<HotKey>,
@@ -57,7 +57,7 @@ impl Heat {
         }
     }
 
-    /// Records a command that was rejected because the mailbox was full.
+    /// Records a command that was rejected because the queue was too long.
     pub fn refused(&self) {
         self.refused.fetch_add(1, Relaxed);
     }

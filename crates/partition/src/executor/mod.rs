@@ -39,6 +39,7 @@ use super::sessions::SessionLimits;
 use super::state::replica::ReplicaState;
 pub use crate::compat::{Answer, Answered, Job};
 pub use crate::pacer::Pacer;
+use crate::queue::Queue;
 use cancelled::Cancelled;
 use heat::{Heat, HeatReading};
 use keystead_base::clock::{self, Instant, Random, WallClock};
@@ -46,7 +47,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::FlowControl;
 #[doc(hidden)]
 pub use keystead_base::flow::{CommitSummary as Lately, CommitTimes as Times};
-use keystead_base::types::{Command, GroupId, MapDescriptor, NodeId, Reply, RunId};
+use keystead_base::types::{Command, GroupId, MapDescriptor, NodeId, Op, Operation, Reply, RunId};
 use keystead_raft::{Confirmer, Group, Leadership, Verdict};
 pub use port::Commit;
 pub use port::MapWrite;
@@ -199,6 +200,8 @@ pub struct Executor {
     unreadable: watch::Receiver<bool>,
     port: watch::Receiver<Option<RunPort>>,
     heat: Arc<Heat>,
+    queue: Arc<Queue>,
+    pacer: Arc<Pacer>,
     task: clock::JoinHandle<()>,
 }
 
@@ -213,10 +216,20 @@ impl Executor {
         let (mailbox, jobs) = mpsc::channel(parts.config.mailbox.max(1));
         let (leading, leads) = watch::channel(false);
         let (broken, unreadable) = watch::channel(false);
-        let heat = parts.heat.clone();
+        let (heat, pacer, queue) = (parts.heat.clone(), parts.pacer.clone(), Arc::<Queue>::default());
         let (ports, port) = watch::channel(None);
-        let actor = Actor { parts, jobs, leading, broken, ports, began, run: None, backlog: VecDeque::new() };
-        Executor { mailbox, leads, unreadable, port, heat, task: clock::spawn(actor.work()) }
+        let actor = Actor {
+            parts,
+            jobs,
+            queue: queue.clone(),
+            leading,
+            broken,
+            ports,
+            began,
+            run: None,
+            backlog: VecDeque::new(),
+        };
+        Executor { mailbox, leads, unreadable, port, heat, queue, pacer, task: clock::spawn(actor.work()) }
     }
 
     /// The port of the current run; `None` while this replica does not lead.
@@ -242,8 +255,39 @@ impl Executor {
         })
     }
 
-    /// Like [`Executor::enqueue`], but sends the error as the command's reply.
+    /// Submits a command that could be executed in time, and waits for room in the mailbox until its deadline.
+    ///
+    /// # Errors
+    /// `DeadlineExceeded` if it would wait too long, `Overloaded` if it found no room, `ShuttingDown`.
+    #[doc(hidden)]
+    pub async fn enqueue_in_turn(&self, job: QueuedJob) -> Result<()> {
+        self.check_wait(&job)?;
+        let job = match self.mailbox.try_send(Box::new(job)) {
+            Err(mpsc::error::TrySendError::Full(job)) => job,
+            sent => return sent.map_err(|_| stopped()),
+        };
+        let _counted = self.queue.wait_outside();
+        let sent = Box::pin(clock::timeout_at(job.expires, self.mailbox.send(job))).await;
+        sent.map_err(|_| self.full())?.map_err(|_| stopped())
+    }
+
+    fn check_wait(&self, job: &QueuedJob) -> Result<()> {
+        // These finish work that was admitted before.
+        if matches!(job.request.op, Operation::Step(_) | Operation::Repartition(_) | Operation::Basic(Op::Job { .. })) {
+            return Ok(());
+        }
+        let in_mailbox = || self.mailbox.max_capacity() - self.mailbox.capacity();
+        self.queue.check(in_mailbox, job.expires).inspect_err(|_| {
+            self.heat.refused();
+            self.pacer.note_shed();
+        })
+    }
+
+    /// Submits a command that could be executed in time, or sends an error as its reply.
     pub fn enqueue_or_refuse(&self, job: QueuedJob) {
+        if let Err(error) = self.check_wait(&job) {
+            return job.reply.deliver(Err(error), job.request);
+        }
         let (job, error) = match self.mailbox.try_send(Box::new(job)) {
             Ok(()) => return,
             Err(mpsc::error::TrySendError::Full(job)) => (job, self.full()),
@@ -291,6 +335,7 @@ fn stopped() -> Error {
 struct Actor {
     parts: ExecutorParts,
     jobs: mpsc::Receiver<BoxedJob>,
+    queue: Arc<Queue>,
     leading: watch::Sender<bool>,
     /// The state of the replica that leads cannot be read.
     broken: watch::Sender<bool>,
@@ -401,7 +446,7 @@ impl Actor {
             clock::sleep(Duration::from_millis(5)).await;
         }
         count(&self.parts.stats.runs);
-        match Run::begin(&self.parts, term, run) {
+        match Run::begin(&self.parts, self.queue.clone(), term, run) {
             Ok(run) => {
                 self.broken.send_replace(false);
                 Some(run)

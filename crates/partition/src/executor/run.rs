@@ -15,6 +15,7 @@ use super::transactions::Transactions;
 use super::{BoxedJob, ExecutorConfig, ExecutorParts, ExecutorStats, answers, count, dropped, read_bypass};
 use crate::operations::overlay::View;
 use crate::pacer::{LeaderGuard, Pacer, Permit};
+use crate::queue::{Queue, QueueMeter};
 use crate::{Cancelled, ReplicaState, TaskRunner};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -93,6 +94,7 @@ pub(super) struct Run {
     pub(super) config: ExecutorConfig,
     pub(super) stats: Arc<ExecutorStats>,
     heat: Arc<Heat>,
+    meter: QueueMeter,
     node: NodeId,
     pub(super) term: u64,
     pub(super) run: RunId,
@@ -133,7 +135,7 @@ impl Run {
     ///
     /// # Errors
     /// When the state cannot be read from the backend.
-    pub(super) fn begin(parts: &ExecutorParts, term: u64, run: RunId) -> Result<Self> {
+    pub(super) fn begin(parts: &ExecutorParts, queue: Arc<Queue>, term: u64, run: RunId) -> Result<Self> {
         let replica = parts.replica.clone();
         let number = |which| {
             let row = replica.get(&rows::partition_row(which))?;
@@ -166,6 +168,7 @@ impl Run {
             config: parts.config.clone(),
             stats: parts.stats.clone(),
             heat: parts.heat.clone(),
+            meter: QueueMeter::new(queue),
             node: parts.node,
             term,
             run,
@@ -207,6 +210,9 @@ impl Run {
         let mut committed_last = false;
         let mut gathering = None;
         loop {
+            let waiting = if self.repartition.is_open() { backlog.len() + jobs.len() } else { 0 };
+            self.meter.observe(waiting, self.config.max_turn);
+            self.meter.note_taken(backlog.len());
             if !self.repartition.is_open() {
                 return Box::pin(self.drive_closed(jobs, backlog, leadership)).await;
             } else if let Some(pause) = self.repartition.take_brake(self.next) {
@@ -305,10 +311,13 @@ impl Run {
         backlog: &mut VecDeque<BoxedJob>,
     ) -> std::result::Result<(), Ended> {
         let began = Instant::now();
+        self.meter.note_taken(jobs.len() + backlog.len());
         for job in self.take_turn(jobs).await?.into_iter().rev() {
             backlog.push_front(job);
         }
-        self.heat.add_busy(began.elapsed());
+        let took = began.elapsed();
+        self.heat.add_busy(took);
+        self.meter.note_turn(took);
         Ok(())
     }
 
@@ -398,6 +407,7 @@ impl Run {
     /// Sends a reply.
     pub(super) fn answer(&self, waiting: Waiting) {
         count(&self.stats.commands);
+        self.meter.note_answer();
         self.heat.record(|| waiting.job.request.op.footprint());
         let Waiting { job, mut body } = waiting;
         if let Ok(ReplyBody::Revision(revision)) = &mut body {

@@ -404,7 +404,7 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
     assert_eq!(codes, BTreeMap::from(expected));
 }
 
-#[cfg(test)]
+mod overload;
 mod reading;
 mod refusals;
 mod transactions;

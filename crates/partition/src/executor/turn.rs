@@ -18,12 +18,15 @@ use keystead_base::failpoint;
 use keystead_base::types::{AckLevel, HybridTime, MapDescriptor, Op, Operation, ReplyBody, Slot};
 use keystead_stream::engine::rows::Writes;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 /// The most sessions that one turn expires.
 const EXPIRE_PER_TURN: usize = 64;
 /// The most reads in a turn that are examined individually. With more, the peer is short of CPU time, and sending the
 /// replies together is cheaper.
 const FEW_READS: usize = 16;
+/// A turn starts no more tasks after this long, because its commands are answered only at its end.
+const LONG_TURN: Duration = Duration::from_millis(100);
 
 /// The results of a turn so far.
 #[derive(Default)]
@@ -40,8 +43,8 @@ pub(super) struct Turn {
     /// The own rows of pipelines, which bypass the overlay, and who waits for them.
     pub(super) steps: Writes,
     pub(super) committers: Vec<Waiter>,
-    /// Whether a slow call has been detached, which ends the turn.
-    pub(super) has_detached: bool,
+    /// Whether a slow call has been detached, or tasks have taken too long.
+    pub(super) is_over: bool,
 }
 
 impl Turn {
@@ -99,9 +102,9 @@ impl Run {
         for write in self.sessions.expire(self.time, EXPIRE_PER_TURN) {
             self.put(&mut turn, write);
         }
-        let mut group = TaskGroup::default();
+        let (mut group, began) = (TaskGroup::default(), Instant::now());
         while turn.bytes < self.config.max_batch_bytes
-            && !turn.has_detached
+            && !turn.is_over
             && self.repartition.is_open()
             && self.resume_in_turn(&mut jobs)
         {
@@ -126,6 +129,7 @@ impl Run {
                 // Requeue the command, in case the run ends meanwhile.
                 jobs.push_front(job);
                 self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
+                turn.is_over |= began.elapsed() >= LONG_TURN;
                 continue;
             }
             let Some(job) = self.unless_locked(job).and_then(|job| self.admit(&mut turn, &group, job)) else {
@@ -145,6 +149,7 @@ impl Run {
             }
             if group.is_full() {
                 self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
+                turn.is_over |= began.elapsed() >= LONG_TURN;
             }
         }
         if !group.jobs.is_empty() {

@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn ms(ms: u64) -> Duration {
+pub(super) fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
 /// Runs every tick that is due up to `until` and returns the effects.
-fn run(core: &mut Core, until: Instant) -> Vec<Effect> {
+pub(super) fn run(core: &mut Core, until: Instant) -> Vec<Effect> {
     let mut effects = core.take_effects();
     while let Some(at) = core.next_wakeup().filter(|at| *at <= until) {
         core.tick(at);

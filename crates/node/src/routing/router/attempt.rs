@@ -10,7 +10,7 @@ use crate::routing::availability::group_name;
 use crate::routing::spans;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::flow::Backoff;
+use keystead_base::flow::{Backoff, lock};
 use keystead_base::types::{AckLevel, Command, GroupId, MapDescriptor, NodeId, Reply, Served};
 use keystead_net::peer::Lane;
 use keystead_partition::View;
@@ -35,6 +35,10 @@ pub(super) struct Attempts {
     pub(super) asked: usize,
     /// Number of attempts that timed out.
     pub(super) late: u32,
+    /// Whether the last attempt had all the time that was left.
+    pub(super) had_all_time: bool,
+    /// Whether the next must have it, because a shorter one was refused.
+    pub(super) needs_all_time: bool,
 }
 
 impl Attempts {
@@ -106,8 +110,9 @@ impl Router {
         map: Option<&MapDescriptor>,
         hops: u32,
         left: Duration,
-        tries: &Attempts,
+        tries: &mut Attempts,
     ) -> Result<Reply> {
+        tries.had_all_time = true;
         match self.route(group, tries.asked) {
             Route::Here(hosted) => {
                 // Do not start a write that cannot be logged. Another replica may lead shortly, and otherwise the
@@ -126,13 +131,23 @@ impl Router {
                 let span = spans::attempt("forward", Kind::Client, group, request);
                 // A write may wait for the batch before it, and then needs a round trip of its own.
                 let time = tries.time() + self.hosting.parts.transport.round_trip(node) * 2;
+                let is_patient = tries.needs_all_time || lock(&self.budget).is_spent(Instant::now());
+                let time = if is_patient { left } else { left.min(time) };
+                tries.had_all_time = time == left;
                 let answer = tokio::select! {
                     biased;
-                    answer = self.forward(node, group, request, left.min(time), left, &span) => answer,
+                    answer = self.forward(node, group, request, time, left, &span) => answer,
                     () = self.leader_changed(group, node) => {
                         Err(Error::new(Code::OutcomeUnknown, "leadership changed during the request").at(group_name(group)))
                     }
                 };
+                match &answer {
+                    Ok(_) => lock(&self.budget).earn(),
+                    Err(error) if error.code == Code::DeadlineExceeded => {
+                        lock(&self.budget).spend(Instant::now());
+                    }
+                    Err(_) => {}
+                }
                 spans::finish(&span, answer)
             }
             Route::There(node) => {
@@ -160,11 +175,20 @@ impl Router {
         if request.op.is_read() { None } else { availability::of_log(&self.hosting, group) }
     }
 
-    /// Waits until the local replica learns that `node` no longer leads. Never completes without a local replica.
+    /// Waits until this peer learns that `node` no longer leads.
     async fn leader_changed(&self, group: GroupId, node: NodeId) {
         // A stopped replica receives no leadership updates.
         let hosted = self.member_here(group).filter(|hosted| !hosted.group.has_stopped());
-        let Some(hosted) = hosted else { return std::future::pending().await };
+        let Some(hosted) = hosted else {
+            let (known, was_alive) = (self.leader_of(group), self.directory.is_alive(node));
+            loop {
+                clock::sleep(ATTEMPT_TIMEOUT).await;
+                let is_other = |now: NodeId| now != node && Some(now) != known;
+                if self.leader_of(group).is_some_and(is_other) || was_alive && !self.directory.is_alive(node) {
+                    return;
+                }
+            }
+        };
         let mut leadership = hosted.group.leadership();
         drop(hosted);
         let other = leadership.wait_for(|now| now.leader.map(|(_, leader)| leader) != Some(node)).await.is_ok();
@@ -185,10 +209,13 @@ impl Router {
         let expires = Instant::now() + time;
         let reply = ReplyTo::Caller(reply);
         let job = QueuedJob { request: request.clone(), map: map.cloned(), hops, expires, flown: false, reply };
-        hosted.executor.enqueue(job)?;
+        let answered = async {
+            hosted.executor.enqueue_in_turn(job).await?;
+            Ok::<_, Error>(clock::timeout_at(expires, answer).await)
+        };
         let answer = tokio::select! {
             biased;
-            answer = clock::timeout_at(expires, answer) => answer,
+            answer = answered => answer?,
             () = led_elsewhere(hosted) => {
                 return Err(Error::new(Code::OutcomeUnknown, "leadership was lost before the partition responded"));
             }

@@ -70,7 +70,7 @@ impl Run {
         }
         state.slow.jobs.insert(claim, job);
         state.slow.running.push(call.map(move |finished| (claim, finished)).boxed());
-        turn.has_detached = true;
+        turn.is_over = true;
         self.pacer.note_slow_call();
     }
 

@@ -1,4 +1,4 @@
-//! `bench`: a closed-loop benchmark over the client's streams.
+//! `bench`: a benchmark over the client's streams, in a closed loop or at a fixed rate.
 //!
 //! Reports throughput and latency as the caller sees them. If the load includes reads, the keys are written before the
 //! measurement starts.
@@ -36,6 +36,8 @@ const FIRST_HOUR: u64 = 480_000;
 const PRELOAD: u64 = 1000;
 /// Latencies are clamped to this many microseconds.
 const LONGEST_US: u64 = 60_000_000;
+/// How often a load at a fixed rate starts the operations that are due.
+const PACE: Duration = Duration::from_millis(1);
 
 /// A deterministic pseudo-random number generator (splitmix64).
 struct Numbers(u64);
@@ -67,12 +69,13 @@ struct Progress {
     taken: AtomicU64,
     done: AtomicU64,
     /// One for all workers, since hundreds of them would not fit into the CPU's cache.
-    latencies: Mutex<Histogram<u64>>,
+    outcome: Mutex<Outcome>,
 }
 
-#[derive(Default)]
 struct Outcome {
-    errors: u64,
+    /// The times of the successes, and of the failures.
+    latencies: Histogram<u64>,
+    failures: Histogram<u64>,
     first_error: Option<Error>,
 }
 
@@ -105,35 +108,55 @@ fn event(buckets: u32, numbers: &mut Numbers) -> rolling_total::Input {
     }
 }
 
-async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, seed: u64) -> Result<Outcome> {
-    let mut numbers = Numbers(seed);
-    let mut outcome = Outcome::default();
-    while progress.taken.fetch_add(1, Ordering::Relaxed) < args.ops {
-        let key = key(numbers.next() % args.keys);
-        let reads = numbers.next() % 100 < u64::from(args.reads);
-        let start = Instant::now();
-        let result = match load {
-            Load::Map if reads => client.get(MAP, key).await.map(drop),
-            Load::Map => client.put(MAP, key, value(args.value_size, &mut numbers)).await.map(drop),
-            Load::Task { buckets } => {
-                let event = event(buckets, &mut numbers);
-                client.submit::<_, rolling_total::Output>(rolling_total::NAME, key, &event).await.map(drop)
-            }
-            Load::Transfer { reads } => {
-                Box::pin(transfers::transfer(&client, &key, &self::key(numbers.next() % args.keys), reads)).await
-            }
-        };
-        let us = start.elapsed().as_micros().min(u128::from(LONGEST_US)) as u64;
-        match result {
-            Ok(()) => lock(&progress.latencies).saturating_record(us.max(1)),
-            Err(error) => {
-                outcome.errors += 1;
-                outcome.first_error.get_or_insert(error);
-            }
+/// Performs one operation and records its outcome.
+async fn operate(client: &Client, args: &BenchArgs, load: Load, progress: &Progress, numbers: &mut Numbers) {
+    let key = key(numbers.next() % args.keys);
+    let reads = numbers.next() % 100 < u64::from(args.reads);
+    let start = Instant::now();
+    let result = match load {
+        Load::Map if reads => client.get(MAP, key).await.map(drop),
+        Load::Map => client.put(MAP, key, value(args.value_size, numbers)).await.map(drop),
+        Load::Task { buckets } => {
+            let event = event(buckets, numbers);
+            client.submit::<_, rolling_total::Output>(rolling_total::NAME, key, &event).await.map(drop)
         }
-        progress.done.fetch_add(1, Ordering::Relaxed);
+        Load::Transfer { reads } => {
+            Box::pin(transfers::transfer(client, &key, &self::key(numbers.next() % args.keys), reads)).await
+        }
+    };
+    let us = start.elapsed().as_micros().clamp(1, u128::from(LONGEST_US)) as u64;
+    let mut outcome = lock(&progress.outcome);
+    match result {
+        Ok(()) => outcome.latencies.saturating_record(us),
+        Err(error) => {
+            outcome.failures.saturating_record(us);
+            outcome.first_error.get_or_insert(error);
+        }
     }
-    Ok(outcome)
+    progress.done.fetch_add(1, Ordering::Relaxed);
+}
+
+async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, seed: u64) {
+    let mut numbers = Numbers(seed);
+    while progress.taken.fetch_add(1, Ordering::Relaxed) < args.ops {
+        operate(&client, &args, load, &progress, &mut numbers).await;
+    }
+}
+
+/// Starts operations at a rate, whether or not earlier ones have been answered.
+async fn offer(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, rate: u64) {
+    let (start, mut numbers, ops) = (Instant::now(), Numbers(0), args.ops);
+    let shared = Arc::new((client, args, progress));
+    for number in 0..ops {
+        while number as f64 > start.elapsed().as_secs_f64() * rate as f64 {
+            clock::sleep(PACE).await;
+        }
+        let (shared, mut numbers) = (shared.clone(), Numbers(numbers.next()));
+        clock::spawn(async move { operate(&shared.0, &shared.1, load, &shared.2, &mut numbers).await });
+    }
+    while Arc::strong_count(&shared) > 1 {
+        clock::sleep(PACE).await;
+    }
 }
 
 async fn preload(client: &Client, args: &BenchArgs) -> Result<()> {
@@ -178,35 +201,42 @@ pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn
             Load::Map
         }
     };
-    measure(client, args, load, out).await?;
+    measure(client, args, load, bench.load.rate, out).await?;
     if matches!(load, Load::Transfer { .. }) { transfers::check_sum(client).await } else { Ok(()) }
 }
 
-async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn Write + Send)) -> Result<()> {
-    let progress =
-        Arc::new(Progress { taken: AtomicU64::new(0), done: AtomicU64::new(0), latencies: histogram()?.into() });
+async fn measure(
+    client: &Client,
+    args: &BenchArgs,
+    load: Load,
+    rate: Option<u64>,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    let outcome = Outcome { latencies: histogram()?, failures: histogram()?, first_error: None };
+    let progress = Arc::new(Progress { taken: AtomicU64::new(0), done: AtomicU64::new(0), outcome: outcome.into() });
     let on_terminal = std::io::stderr().is_terminal();
     let shown = on_terminal.then(|| clock::spawn(show_progress(progress.clone(), args.ops)));
     let start = Instant::now();
     let spawn = |seed: u32| {
         clock::spawn(worker(client.clone(), args.clone(), load, progress.clone(), (1 << 32) + u64::from(seed)))
     };
-    let workers: Vec<_> = (0..args.concurrency).map(spawn).collect();
-    let mut all = Outcome::default();
+    let workers = match rate {
+        Some(rate) => vec![clock::spawn(offer(client.clone(), args.clone(), load, progress.clone(), rate))],
+        None => (0..args.concurrency).map(spawn).collect(),
+    };
     for worker in workers {
-        let one = worker.await.map_err(|error| Error::internal(format!("a benchmark worker failed: {error}")))??;
-        all.errors += one.errors;
-        all.first_error = all.first_error.or(one.first_error);
+        worker.await.map_err(|error| Error::internal(format!("a benchmark worker failed: {error}")))?;
     }
     let seconds = start.elapsed().as_secs_f64();
     if let Some(shown) = shown {
         shown.abort();
         drop(writeln!(std::io::stderr()));
     }
-    report(args, load, (&all, &lock(&progress.latencies)), seconds, out)?;
-    match all.first_error {
+    let mut all = lock(&progress.outcome);
+    report(args, load, &all, seconds, out)?;
+    match all.first_error.take() {
         Some(first) => {
-            let what = format!("{} of {} operations failed; the first: {}", all.errors, args.ops, first.what);
+            let what = format!("{} of {} operations failed; the first: {}", all.failures.len(), args.ops, first.what);
             Err(Error { what, ..first })
         }
         None => Ok(()),
@@ -216,7 +246,7 @@ async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn W
 fn report(
     args: &BenchArgs,
     load: Load,
-    (all, latencies): (&Outcome, &Histogram<u64>),
+    Outcome { latencies, failures, .. }: &Outcome,
     seconds: f64,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
@@ -231,7 +261,9 @@ fn report(
             "p50_us": p50,
             "p99_us": p99,
             "p999_us": p999,
-            "errors": all.errors,
+            "errors": failures.len(),
+            "error_p50_us": failures.value_at_quantile(0.5),
+            "error_p99_us": failures.value_at_quantile(0.99),
             "seconds": seconds,
             "concurrency": args.concurrency,
             "keys": args.keys,
@@ -252,7 +284,7 @@ fn report(
         ("p50_us", p50.to_string()),
         ("p99_us", p99.to_string()),
         ("p999_us", p999.to_string()),
-        ("errors", all.errors.to_string()),
+        ("errors", failures.len().to_string()),
     ];
     for (name, number) in lines {
         output::line(out, &format!("{name:<15} {number:>12}"))?;

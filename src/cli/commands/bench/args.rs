@@ -34,8 +34,8 @@ pub(crate) struct LoadArgs {
     /// The pipeline's total per user: 7 daily buckets, 168 hourly buckets, or one running sum
     #[arg(long, value_parser = ["daily", "hourly", "sum"], default_value = DEFAULT_TOTAL)]
     pub(crate) total: String,
-    /// Limit the pipeline's events per second, to measure latency below saturation
-    #[arg(long, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Start this many operations or events per second, to measure latency below saturation or refusals beyond it
+    #[arg(long, value_name = "EVENTS", conflicts_with = "concurrency", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
     /// Spread the tasks' events over this many of their window's 168 hourly buckets
     #[arg(long, default_value_t = DEFAULT_BUCKETS, value_parser = clap::value_parser!(u32).range(1..=168))]
@@ -57,7 +57,7 @@ const ONLY_FOR: [(&[&str], &[Kind], &str); 4] = [
         &[Kind::Map, Kind::Task, Kind::Transfer, Kind::Increments],
         "map and --load task, transfer or increments",
     ),
-    (&["total", "rate"], &[Kind::Pipeline], "pipeline"),
+    (&["total"], &[Kind::Pipeline], "pipeline"),
 ];
 
 impl LoadArgs {

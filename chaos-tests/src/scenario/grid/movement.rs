@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// How long the placement may take once everything works.
 const SETTLES_WITHIN: Duration = Duration::from_secs(25);
+/// How long the planner may take to answer a change of the members.
+const PLANS_WITHIN: Duration = Duration::from_secs(1);
 /// How long a converged placement must stay unchanged: longer than planning takes.
 const STAYS_FOR: Duration = Duration::from_secs(3);
 /// Voters of the meta group that may be replaced after that.
@@ -125,6 +127,10 @@ pub(super) async fn converge(client: &Client, shape: &Shape, records: &Records) 
             }
             (Err(error), _) | (_, Err(error)) => Some(error.to_string()),
         };
+        let wrong = match wrong {
+            None if shape.continuous_moves => begins_to_move(records).await,
+            wrong => wrong,
+        };
         let Some(what) = wrong else {
             crate::event!("judge", "every replica is where it should be");
             records.reached("every replica is in its place", SETTLES_WITHIN + super::READS_WITHIN);
@@ -136,6 +142,14 @@ pub(super) async fn converge(client: &Client, shape: &Shape, records: &Records) 
         }
         sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// Where even shares are not checked, the moves that the last undrain causes may not have been planned yet.
+async fn begins_to_move(records: &Records) -> Option<String> {
+    let placement = || survey::facts(records).map(|view| view.placement.clone());
+    let before = placement();
+    sleep(PLANS_WITHIN).await;
+    (placement() != before).then(|| "the placement still changes".to_owned())
 }
 
 /// Checks that the placement is stable: a planner that never settles would move data forever. The meta group's voters

@@ -1,7 +1,7 @@
 //! Sheds calls in the client, where a refusal costs the grid nothing.
 //!
-//! Calls are judged only by others with the same partition and operation, and a similar time limit. Those that are outstanding wait
-//! somewhere: in the client, the network or a peer. How fast they are answered tells how long a new one would take.
+//! Calls are judged only by others with the same partition and operation, and a similar time limit. Those that
+//! are outstanding wait in the client, the network or a peer. How fast they are answered predicts a new call's wait.
 
 use super::core::Call;
 use keystead_base::clock::Instant;
@@ -14,7 +14,8 @@ use std::time::Duration;
 /// are slow side by side, say nothing about the others.
 const REACH: u32 = 6;
 
-/// For this long after a peer has shed a call, a quarter fewer may be outstanding. It may see a longer wait than the client.
+/// For this long after a peer has shed a call, a quarter fewer may be outstanding. The peer may measure a longer
+/// wait than the client does.
 const BACK_OFF_FOR: Duration = Duration::from_secs(1);
 
 /// A partition's first slot, the binary logarithm of a time limit, and an operation's name.

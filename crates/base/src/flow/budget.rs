@@ -1,20 +1,20 @@
 //! The retry budget, which keeps resends from multiplying an overload.
 //!
 //! An attempt normally gets a part of its request's time, so that a stuck peer costs one resend and not the request. But
-//! a timeout may only mean a long queue, which resends lengthen. So they are paid for by successes, and while the budget
+//! a timeout may only mean a long queue, which resends lengthen. So ten successes allow one resend, and while the budget
 //! is spent, an attempt gets all the time that is left. A resend on evidence of a failure is free.
 
 use crate::clock::Instant;
 use std::time::Duration;
 
-/// The successes that pay for one resend.
+/// The successes that allow one resend.
 const PRICE: i64 = 10;
-/// The resends that can be saved up.
+/// The resends that a full budget allows.
 const SAVED: i64 = 100;
-/// A debt is forgotten after this long without a resend.
+/// The budget is full again after this long without a resend.
 const DEBT_FOR: Duration = Duration::from_secs(10);
 
-/// The resends that one sender can afford.
+/// Limits one sender's resends.
 #[derive(Debug, Default)]
 pub struct RetryBudget {
     /// The successes that are missing from a full budget.
@@ -28,7 +28,7 @@ impl RetryBudget {
         self.used = (self.used - 1).max(0);
     }
 
-    /// Records a resend. Attempts that were already under way can overdraw the budget.
+    /// Records a resend. Attempts that were already in flight can exceed the budget.
     pub fn spend(&mut self, now: Instant) {
         self.used = if self.is_recent(now) { self.used + PRICE } else { PRICE };
         self.spent_at = Some(now);

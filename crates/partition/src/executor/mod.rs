@@ -68,7 +68,7 @@ const CLOCK_WAIT: Duration = Duration::from_secs(3);
 /// Bounds of an executor.
 #[derive(Clone, Debug)]
 pub struct ExecutorConfig {
-    /// The mailbox capacity. Further commands are rejected immediately.
+    /// The mailbox capacity. Further commands are rejected, or wait for room if the router submits them.
     pub mailbox: usize,
     /// Commands in one turn.
     pub max_turn: usize,

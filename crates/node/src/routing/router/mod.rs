@@ -43,7 +43,7 @@ pub struct Router {
     stamper: Stamper,
     /// The last known leaders of groups without a local replica.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
-    /// Pays for forwarding a request again.
+    /// Limits how often forwarded requests are resent.
     budget: Mutex<RetryBudget>,
     /// Number of requests forwarded to another peer.
     pub forwarded: AtomicU64,

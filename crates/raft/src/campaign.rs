@@ -165,7 +165,7 @@ impl Campaign {
         let reason = known.reason.take().unwrap_or_default();
         let now_heard = Some(Instant::now());
         known.contact = LeaderContact { heard: now_heard, spoke: now_heard, voted: None };
-        known.leaderless_terms = 0;
+        (known.leaderless_terms, known.is_leader_suspected) = (0, false);
         drop(known);
         self.stats.leader_changes.fetch_add(1, Relaxed);
         if !now.is_me {
@@ -276,10 +276,10 @@ impl Group {
     }
 
     /// A short promise can end between two heartbeats. One replica that is cut off must not depose the leader then.
-    fn trusts_leader(&self) -> bool {
+    pub(super) fn trusts_leader(&self) -> bool {
         let follows = self.leadership_now().leader.is_some_and(|(leader, _)| leader != self.replica());
-        let known = self.campaign.known();
-        follows && !known.is_leader_suspected && known.contact.spoke.is_some_and(|at| at.elapsed() < self.lease)
+        let (trust, known) = (self.lease + self.round_trip() * 2, self.campaign.known());
+        follows && !known.is_leader_suspected && known.contact.spoke.is_some_and(|at| at.elapsed() < trust)
     }
 
     /// Whether an election is still far off.
@@ -348,14 +348,12 @@ impl Group {
             return Ok(());
         }
         self.wake();
-        // The only voter requests no votes, so nothing checks it later. A promise to itself binds it to nothing.
-        let (promise, vote) = (self.network.promise(), self.saved_vote());
-        let admitted = match vote.filter(|vote| vote.leader_id.voted_for != self.replica()) {
-            _ if !is_alone => promise.check_may_campaign().map(|()| None),
-            Some(vote) => promise.admit_vote(vote.leader_id.term + 1).map(Some),
-            None => Ok(None),
-        };
-        let Ok(_admitted) = admitted else { return Ok(()) };
+        // The only voter requests no votes, so nothing checks it later, and the next append could make this replica
+        // one. A promise to itself binds it to nothing.
+        let vote = self.saved_vote().map(|vote| vote.leader_id);
+        let is_bound = !is_alone || vote.is_some_and(|vote| vote.voted_for != self.replica());
+        let admitted = is_bound.then(|| self.network.promise().admit_campaign(vote.map_or(0, |vote| vote.term) + 1));
+        let Ok(_admitted) = admitted.transpose() else { return Ok(()) };
         self.campaign.set_reason(reason);
         self.end_openraft_lease().await;
         let asked = self.raft().trigger().elect(true).await;
@@ -366,6 +364,18 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_leader_is_not_suspected() {
+        let campaign = Campaign::new(Arc::default());
+        campaign.known().is_leader_suspected = true;
+        campaign.led(
+            GroupId(1),
+            Leadership::default(),
+            Leadership { term: 2, leader: Some((1, NodeId(1))), is_me: true },
+        );
+        assert!(!campaign.known().is_leader_suspected);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_names_one_successor_at_a_time() {

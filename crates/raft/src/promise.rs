@@ -77,8 +77,20 @@ impl Promise {
     /// # Errors
     /// `NotReady` while a promise lasts.
     pub(super) fn admit_vote(&self, term: u64) -> Result<AdmittedVote<'_>> {
+        self.admit(term, Bug::VoteEarly)
+    }
+
+    /// Admits this replica's own campaign for `term`.
+    ///
+    /// # Errors
+    /// `NotReady` while a promise lasts.
+    pub(super) fn admit_campaign(&self, term: u64) -> Result<AdmittedVote<'_>> {
+        self.admit(term, Bug::CampaignEarly)
+    }
+
+    fn admit(&self, term: u64, unchecked_by: Bug) -> Result<AdmittedVote<'_>> {
         let mut known = lock(&self.0);
-        if !planted(Bug::VoteEarly) {
+        if !planted(unchecked_by) {
             known.check_free()?;
         }
         known.votes.push(term);
@@ -127,7 +139,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_append_of_an_earlier_term_overtakes_a_vote() {
         let promise = Promise::default();
-        let (first, second) = (promise.admit_vote(4).expect("free"), promise.admit_vote(4).expect("free"));
+        let (first, second) = (promise.admit_vote(4).expect("free"), promise.admit_campaign(4).expect("free"));
         drop(first);
         assert!(promise.give(3, LASTS).is_err());
         assert!(promise.give(4, LASTS).is_ok(), "the candidate has won without this vote");

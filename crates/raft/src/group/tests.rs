@@ -1,5 +1,7 @@
 //! Tests of heartbeat suppression and catch-up detection.
 
+mod elections;
+
 use super::*;
 use crate::network::{GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, kind};
 use crate::rpc_codec::{decode_append, encode_append_answer};
@@ -128,19 +130,25 @@ fn a_replica_has_caught_up_when_it_lacks_few_entries() {
 
 /// Starts a replica of group 1 on the node of the same number.
 async fn start(dir: &std::path::Path, replica: ReplicaId, transport: Arc<dyn RaftTransport>) -> Arc<Group> {
-    let (id, threads, dir) = (GroupId(1), Arc::new(SystemThreads), dir.join(replica.to_string()));
+    start_on(new_log(dir, replica).await, replica, transport, &GroupConfig::default()).await
+}
+
+async fn start_on(log: LogStore, replica: ReplicaId, wire: Arc<dyn RaftTransport>, config: &GroupConfig) -> Arc<Group> {
+    let network = GroupNetwork::new(GroupId(1), replica, wire, Arc::new(SystemThreads), RaftNetworkConfig::default());
+    Group::start(GroupId(1), replica, config, log, network, Arc::<Applied>::default()).await.expect("starts")
+}
+
+async fn new_log(dir: &std::path::Path, replica: ReplicaId) -> LogStore {
+    let (threads, dir) = (Arc::new(SystemThreads), dir.join(replica.to_string()));
     std::fs::create_dir(&dir).expect("a directory");
-    let (log, _) = SharedLog::open(Arc::new(StdDisk), threads.clone(), &dir, LogConfig::default()).expect("opens");
-    let store = LogStore::new(log.register(id, replica).await.expect("registers"));
-    let network = GroupNetwork::new(id, replica, transport, threads, RaftNetworkConfig::default());
-    let machine = Arc::<Applied>::default();
-    let group = Group::start(id, replica, &GroupConfig::default(), store, network, machine).await.expect("starts");
+    let (log, _) = SharedLog::open(Arc::new(StdDisk), threads, &dir, LogConfig::default()).expect("opens");
+    let store = LogStore::new(log.register(GroupId(1), replica).await.expect("registers"));
     // The log stops when its last handle is dropped.
     clock::spawn(async move {
         let _open = log;
         std::future::pending::<()>().await;
     });
-    group
+    store
 }
 
 /// A learner that accepts every append, can be slow, and records the previous and the first index of each.
@@ -198,55 +206,4 @@ async fn a_closed_replication_stream_sends_no_gap_after_a_purge() {
     assert!(reader.limited_get_log_entries(5, 12).await.expect("reads").is_empty());
     assert_eq!(reader.limited_get_log_entries(9, 12).await.expect("reads").len(), 3);
     group.shutdown().await;
-}
-
-/// Delivers messages to the replicas of one group, except for the first two requests of a leadership transfer.
-struct LosesTransfers {
-    groups: Mutex<BTreeMap<NodeId, Arc<Group>>>,
-    receptions: IncomingSnapshots,
-    transfers: std::sync::atomic::AtomicUsize,
-}
-
-#[async_trait::async_trait]
-impl RaftTransport for LosesTransfers {
-    async fn call(&self, to: NodeId, _: Lane, _: GroupId, asked: u8, payload: Bytes, _: Duration) -> Result<Bytes> {
-        let is_lost = asked == kind::TRANSFER && self.transfers.fetch_add(1, Relaxed) < 2;
-        let group = self.groups.lock().expect("lock").get(&to).filter(|_| !is_lost).cloned();
-        let group = group.ok_or_else(|| Error::new(Code::PeerUnreachable, "lost"))?;
-        let answer = group.receive(NodeId(1), &self.receptions, asked, payload).await;
-        group.heard(asked);
-        answer
-    }
-}
-
-#[tokio::test]
-async fn a_transfer_that_parked_followers_miss_ends_even_if_the_successor_dies() {
-    let (dir, receptions) =
-        (tempfile::tempdir().expect("a directory"), IncomingSnapshots::new(IncomingSnapshotConfig::default()));
-    let wire = Arc::new(LosesTransfers { groups: Mutex::default(), receptions, transfers: 0.into() });
-    let mut groups = Vec::new();
-    for replica in 1..=3 {
-        let group = start(dir.path(), replica, wire.clone()).await;
-        // Only replica 1 stands for election at first: the others know no members.
-        wire.groups.lock().expect("lock").insert(NodeId(replica), group.clone());
-        groups.push(group);
-    }
-    groups[0].initialize((1..=3).map(|id| (id, NodeId(id))).collect()).await.expect("forms");
-    eventually("all have applied", || groups.iter().all(|group| group.status().applied > 0)).await;
-    let term = groups[0].status().term;
-    assert!(groups.iter().all(|group| group.park(group.acts())));
-
-    assert!(groups[0].transfer_leadership(2).await.expect("asked") && groups[0].is_transferring());
-    eventually("both requests are lost", || wire.transfers.load(Relaxed) >= 2).await;
-    wire.groups.lock().expect("lock").remove(&NodeId(2));
-    groups.remove(1).shutdown().await;
-    eventually("a leader of a later term", || {
-        groups.iter().filter(|group| !group.is_parked()).for_each(|group| group.pulse());
-        groups.iter().map(|group| group.leadership_now()).any(|now| now.is_me && now.term > term)
-    })
-    .await;
-    for group in groups {
-        assert!(!group.is_transferring());
-        group.shutdown().await;
-    }
 }

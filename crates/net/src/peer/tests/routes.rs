@@ -118,6 +118,17 @@ async fn timeouts_follow_the_round_trip() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_distant_peer_that_has_stopped_slows_no_timeout() {
+    let (fixture, network) = Fixture::memory();
+    let ((a, _), b) = (caller(&fixture, network, GRID, SHORT).await, fixture.peer(2, GRID).await);
+    persist(&a, 2).await.expect("answered");
+    assert_eq!(a.transport.longest_round_trip(), SHORT);
+    b.stop().await;
+    assert_eq!(persist(&a, 2).await, None);
+    assert_eq!(a.transport.longest_round_trip(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lane_stops_backing_off_when_another_connects() {
     let (fixture, network) = Fixture::memory();
     let ((a, uplink), b) = (caller(&fixture, network, GRID, Duration::ZERO).await, fixture.peer(2, GRID).await);

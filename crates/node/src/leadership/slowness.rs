@@ -4,6 +4,7 @@
 use crate::cluster::wire::StatusReport;
 use crate::replicas::hosting::Hosting;
 use keystead_base::clock::Instant;
+use keystead_base::flow::Backoff;
 use keystead_base::types::NodeId;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
@@ -11,6 +12,9 @@ use std::time::Duration;
 
 /// The disk is slow after this many slow writes in a row. A pause of the machine causes one.
 const SLOW_WRITES: u32 = 5;
+/// How long a disk stays slow without a write. Taking leaderships back causes writes, so the time doubles with each
+/// relapse.
+const SLOW_FOR: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(3_600));
 /// A starved peer recovers as soon as it leads nothing, so it stays slow for this long.
 const STARVED_FOR: Duration = Duration::from_secs(60);
 /// For how long another peer must have had enough CPU time before it takes over from one that has not.
@@ -19,6 +23,9 @@ const RELIEVED_FOR: Duration = Duration::from_secs(2);
 /// What earlier checks have found.
 #[derive(Default)]
 pub(crate) struct Slowness {
+    is_disk_slow: bool,
+    /// How often that has ended since the last fast write.
+    retrials: u32,
     starved: Option<Instant>,
     /// The time of the last check, and the process's CPU time then.
     checked: Option<(Instant, Duration)>,
@@ -33,12 +40,10 @@ impl Slowness {
     pub(crate) fn check(&mut self, hosting: &Hosting) -> Option<&'static str> {
         let (now, monitor) = (Instant::now(), &hosting.flow.monitor);
         let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-        // A peer that gets half a core or more is busy, not starved.
-        let gets_little = |(at, before): (Instant, Duration)| used.saturating_sub(before) < (now - at) / 2;
-        if self.checked.replace((now, used)).is_some_and(gets_little) && monitor.is_starved() {
+        if self.gets_little_cpu(now, used) && monitor.is_starved() {
             self.starved = Some(now);
         }
-        let has_slow_disk = hosting.parts.log.slow_writes() >= SLOW_WRITES;
+        let has_slow_disk = self.has_slow_disk(hosting.parts.log.slow_writes(), now);
         self.needs_cpu = monitor.lacks_cpu() || !has_slow_disk;
         if has_slow_disk {
             Some("each write to its disk takes 200 ms or more")
@@ -48,6 +53,21 @@ impl Slowness {
             self.spare_since.clear();
             None
         }
+    }
+
+    fn has_slow_disk(&mut self, series: Option<(u32, Instant)>, now: Instant) -> bool {
+        let was_slow = self.is_disk_slow;
+        self.is_disk_slow = series.is_some_and(|(count, last)| match was_slow {
+            true => now < last + SLOW_FOR.delay(self.retrials),
+            false => count >= SLOW_WRITES && now < last + SLOW_FOR.delay(0),
+        });
+        self.retrials = series.map_or(0, |_| self.retrials + u32::from(was_slow && !self.is_disk_slow));
+        self.is_disk_slow
+    }
+
+    /// A peer that has got half a core or more since the last check is busy, not starved.
+    fn gets_little_cpu(&mut self, now: Instant, used: Duration) -> bool {
+        self.checked.replace((now, used)).is_some_and(|(at, before)| used.saturating_sub(before) < (now - at) / 2)
     }
 
     /// Whether another peer would serve better than this slow one.
@@ -66,6 +86,28 @@ impl Slowness {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_idle_disk_that_stays_slow_is_tried_ever_less_often() {
+        let (mut slowness, begin) = (Slowness::default(), Instant::now());
+        let at = |seconds| begin + Duration::from_secs(seconds);
+        let slow_for = |slowness: &mut Slowness, from: u64| {
+            (from..).take_while(|now| slowness.has_slow_disk(Some((SLOW_WRITES, at(from))), at(*now))).count()
+        };
+        assert_eq!([0, 100, 200].map(|from| slow_for(&mut slowness, from)), [10, 20, 40]);
+        assert!(!slowness.has_slow_disk(None, at(300)), "a fast write");
+        assert_eq!(slow_for(&mut slowness, 400), 10);
+    }
+
+    #[test]
+    fn a_peer_with_half_a_core_is_not_starved() {
+        let (mut slowness, begin, ms) = (Slowness::default(), Instant::now(), Duration::from_millis);
+        let checks = [(0, 0), (1_000, 500), (2_000, 999), (3_000, 1_999)];
+        assert_eq!(
+            checks.map(|(at, used)| slowness.gets_little_cpu(begin + ms(at), ms(used))),
+            [false, false, true, false]
+        );
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_moment_with_spare_cpu_time_is_not_enough() {

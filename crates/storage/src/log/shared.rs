@@ -19,8 +19,8 @@ use tokio::sync::{oneshot, watch};
 
 /// A write that takes this long, with its sync, is slow.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
-/// How long a slow write says something about the disk.
-const SLOW_FOR: Duration = Duration::from_secs(10);
+/// Slow writes that are further apart form no series.
+const SERIES_GAP: Duration = Duration::from_secs(10);
 
 /// The known replicas.
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl Shared {
         let (start, window) = &mut *took;
         window.took(now - *start, now - began);
         let mut slow = self.slow.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = slow.filter(|(_, last)| began < *last + SLOW_FOR).map_or(0, |(count, _)| count);
+        let before = slow.filter(|(_, last)| began < *last + SERIES_GAP).map_or(0, |(count, _)| count);
         *slow = (now - began + lag >= SLOW_WRITE).then_some((before.saturating_add(1), now));
     }
 
@@ -284,11 +284,10 @@ impl SharedLog {
         self.shared().took()
     }
 
-    /// How many writes in a row have taken 200 ms or more. Zero if the last is long ago.
+    /// How many consecutive writes have taken 200 ms or more, and when the last ended. `None` after a fast write.
     #[doc(hidden)]
-    pub fn slow_writes(&self) -> u32 {
-        let slow = *self.shared().slow.lock().unwrap_or_else(PoisonError::into_inner);
-        slow.filter(|(_, last)| last.elapsed() < SLOW_FOR).map_or(0, |(count, _)| count)
+    pub fn slow_writes(&self) -> Option<(u32, Instant)> {
+        *self.shared().slow.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes the queued requests, seals the log and stops it. Later requests fail with `ShuttingDown`.

@@ -170,50 +170,55 @@ async fn run<L: Lane>(
             false => backlog.is_empty() && running.len() < at_once,
         };
         tokio::select! {
+            biased;
+            () = sender.closed() => return Ended::Done,
+            () = stopping.cancelled(), if open => open = false,
+            error = &mut logged_out, if open => (open, refusal) = (false, Some(error)),
+            (first, mut bytes) = running.next(), if !running.is_empty() => {
+                let mut items = vec![first];
+                while items.len() < limits.stream_reply_batch
+                    && bytes < limits.stream_reply_bytes
+                    && let Some((item, more)) = running.ready()
+                {
+                    items.push(item);
+                    bytes += more;
+                }
+                // The estimate rises immediately and decays gradually.
+                let mean = bytes / items.len();
+                reply_bytes_estimate = mean.max((7 * reply_bytes_estimate + mean) / 8);
+                let sent = tokio::select! {
                     biased;
-                    () = sender.closed() => return Ended::Done,
-                    () = stopping.cancelled(), if open => open = false,
-                    error = &mut logged_out, if open => (open, refusal) = (false, Some(error)),
-                    (first, mut bytes) = running.next(), if !running.is_empty() => {
-                        let mut items = vec![first];
-                        while items.len() < limits.stream_reply_batch
-                            && bytes < limits.stream_reply_bytes
-                            && let Some((item, more)) = running.ready()
-                        {
-                            items.push(item);
-                            bytes += more;
-                        }
-                        // The estimate rises immediately and decays gradually.
-                        let mean = bytes / items.len();
-                        reply_bytes_estimate = mean.max((7 * reply_bytes_estimate + mean) / 8);
-                        match clock::timeout(slow, sender.send(Ok(L::join(items)))).await {
-                            Ok(Ok(())) => {}
-                            Ok(Err(_)) => return Ended::Done,
-                            Err(clock::Elapsed) => return Ended::ClientStalled,
+                    sent = clock::timeout(slow, sender.send(Ok(L::join(items)))) => sent,
+                    never = running.run_routed() => match never {},
+                };
+                match sent {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) => return Ended::Done,
+                    Err(clock::Elapsed) => return Ended::ClientStalled,
+                }
+            }
+            // The limit may rise again even if this stream gets no reply.
+            () = clock::sleep(LIMIT_POLL_INTERVAL), if allowed < limits.stream_in_flight && running.len() >= at_once => {}
+            message = inbound.try_next(), if open && has_room => {
+                match message {
+                    Ok(Some(message)) => {
+                        let now = Instant::now();
+                        for (tag, request) in L::split(message, &limits) {
+                            backlog_bytes += bytes_of(&request);
+                            backlog.push_back((tag, request, now));
                         }
                     }
-                    // The limit may rise again even if this stream gets no reply.
-                    () = clock::sleep(LIMIT_POLL_INTERVAL), if allowed < limits.stream_in_flight && running.len() >= at_once => {}
-                    message = inbound.try_next(), if open && has_room => {
-                        match message {
-                            Ok(Some(message)) => {
-                                let now = Instant::now();
-                                for (tag, request) in L::split(message, &limits) {
-        backlog_bytes += bytes_of(&request);
-        backlog.push_back((tag, request, now));
-        }
-                            }
-                            Ok(None) => open = false,
-                            // The message could not be decoded or the connection broke. Report it if the client is still
-                            // connected, and end the stream, since request ids may have been lost.
-                            Err(status) => {
-                                let status = transport_error(&status).map_or(status, |error| wire::status(&error));
-                                drop(sender.try_send(Err(status)));
-                                return Ended::Done;
-                            }
-                        }
+                    Ok(None) => open = false,
+                    // The message could not be decoded or the connection broke. Report it if the client is still
+                    // connected, and end the stream, since request ids may have been lost.
+                    Err(status) => {
+                        let status = transport_error(&status).map_or(status, |error| wire::status(&error));
+                        drop(sender.try_send(Err(status)));
+                        return Ended::Done;
                     }
                 }
+            }
+        }
     }
     if let Some(error) = refusal
         && clock::timeout(slow, sender.send(Err(wire::status(&error)))).await.is_err()
@@ -226,6 +231,10 @@ async fn run<L: Lane>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kv::KvLane;
+    use crate::testing::{FakePeer, World};
+    use grid_proto::keystead::v1;
+    use std::sync::atomic::Ordering::SeqCst;
 
     #[test]
     fn the_wait_in_a_stream_counts_against_the_deadline() {
@@ -233,7 +242,47 @@ mod tests {
         let (read, ack) = Default::default();
         let request = Command { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 };
         let left = |waited| after_wait(request.clone(), Duration::from_millis(waited)).map(|it| it.deadline_ms).ok();
-        assert_eq!([0, 750, 751].map(left), [Some(1_000), Some(250), None]);
+        assert_eq!([0, 900, 901].map(left), [Some(1_000), Some(100), None]);
+    }
+
+    /// Opens a stream with a hundred puts, which the peer holds up. The sender's capacity is how many have been read.
+    fn hundred_puts(
+        peer: &Arc<FakePeer>,
+        bytes: usize,
+    ) -> (mpsc::Sender<Result<v1::KvBatch, Status>>, Replies<<KvLane as Lane>::Out>) {
+        peer.gate.forget_permits(1 << 20);
+        let value = v1::Value { codec: v1::ValueCodec::Utf8.into(), schema: 0, data: vec![b'v'; bytes].into() };
+        let put = v1::PutRequest { map: "m".into(), key: "k".into(), value: Some(value), ..Default::default() };
+        let batch = v1::KvBatch { requests: vec![v1::KvRequest { id: 1, op: Some(v1::kv_request::Op::Put(put)) }] };
+        let (sender, mut batches) = mpsc::channel(100);
+        (0..100).for_each(|_| sender.try_send(Ok(batch.clone())).unwrap());
+        let (limits, streams) = (Limits { stream_reply_batch: 1, ..Limits::default() }, tokio::sync::Semaphore::new(1));
+        let requester = crate::Requester::internal();
+        let edge = Edge { service: peer.clone(), limits: limits.into(), streams: streams.into(), requester };
+        let inbound = futures::stream::poll_fn(move |context| batches.poll_recv(context));
+        (sender, serve::<KvLane>(inbound, edge).unwrap())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_throttled_stream_reads_ahead_a_limited_number_of_bytes() {
+        let peer = FakePeer::new(&World::new());
+        peer.at_once.store(1, SeqCst);
+        let (sender, _replies) = hundred_puts(&peer, IN_FLIGHT_BYTES / 8);
+        clock::sleep(LIMIT_POLL_INTERVAL).await;
+        assert_eq!(sender.capacity(), 9, "one runs and eight wait");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_run_to_their_end_while_their_client_reads_nothing() {
+        let peer = FakePeer::new(&World::new());
+        let (sender, replies) = hundred_puts(&peer, 1);
+        clock::sleep(LIMIT_POLL_INTERVAL).await;
+        assert_eq!(peer.inside.load(SeqCst), 100);
+        peer.gate.add_permits(100);
+        clock::sleep(LIMIT_POLL_INTERVAL).await;
+        assert_eq!(peer.inside.load(SeqCst), 0);
+        drop(sender);
+        assert_eq!(futures::StreamExt::count(replies).await, 100);
     }
 
     #[test]

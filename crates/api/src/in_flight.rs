@@ -14,7 +14,8 @@ use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::is_shed;
 use keystead_base::types::{Command, GroupId, Reply};
 use keystead_node::{StreamAnswer, StreamOutcome, StreamReply, spans};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -36,6 +37,8 @@ struct Open<T> {
 pub(super) struct InFlight<L: Lane> {
     edge: Edge,
     routed: FuturesUnordered<BoxFuture<'static, (L::Item, usize)>>,
+    /// Replies of routed requests that ended while the client was not reading.
+    held: VecDeque<(L::Item, usize)>,
     fast_path: BTreeMap<u64, Open<L::Tag>>,
     answers: mpsc::UnboundedReceiver<StreamAnswer>,
     sender: mpsc::UnboundedSender<StreamAnswer>,
@@ -75,6 +78,7 @@ impl<L: Lane> InFlight<L> {
         InFlight {
             edge,
             routed: FuturesUnordered::new(),
+            held: VecDeque::new(),
             fast_path: BTreeMap::new(),
             answers,
             sender,
@@ -84,7 +88,7 @@ impl<L: Lane> InFlight<L> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.routed.len() + self.fast_path.len()
+        self.routed.len() + self.held.len() + self.fast_path.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -131,6 +135,9 @@ impl<L: Lane> InFlight<L> {
 
     /// Waits for the next reply and its size. Never completes if no request is in flight. Cancel-safe.
     pub(super) async fn next(&mut self) -> (L::Item, usize) {
+        if let Some(item) = self.held.pop_front() {
+            return item;
+        }
         loop {
             tokio::select! {
                 biased;
@@ -157,7 +164,15 @@ impl<L: Lane> InFlight<L> {
                 return Some(item);
             }
         }
-        self.routed.next().now_or_never().flatten()
+        self.held.pop_front().or_else(|| self.routed.next().now_or_never().flatten())
+    }
+
+    /// Runs the routed requests without taking their replies, since other clients wait behind them. Cancel-safe.
+    pub(super) async fn run_routed(&mut self) -> Infallible {
+        while let Some(item) = self.routed.next().await {
+            self.held.push_back(item);
+        }
+        std::future::pending().await
     }
 
     /// Converts an executor's result to a reply; `None` if the request was rerouted or has already timed out.

@@ -59,7 +59,8 @@ impl Admission {
         let waited = flow.mean.saturating_sub(flow.best.unwrap_or_default());
         let wait = match flow.limit.is_some_and(|(limit, until)| flow.outstanding >= limit && now < until) {
             true => left,
-            false => (flow.time.each() * flow.outstanding).min(waited * REACH),
+            // A fifth more, so that the client refuses before a peer does.
+            false => (flow.time.each() * flow.outstanding).min(waited * REACH) * 6 / 5,
         };
         check_wait(wait, 1, left)?;
         flow.outstanding += 1;
@@ -73,7 +74,9 @@ impl Admission {
         if flow.outstanding == 0 {
             self.0.remove(&ticket.kind);
         } else if error.is_some_and(is_shed) {
-            flow.limit = Some((flow.outstanding - flow.outstanding / 4, now + BACK_OFF_FOR));
+            // Calls that were sent before the limit are still being refused, and must not lower it again.
+            let current = flow.limit.filter(|(_, until)| now < *until);
+            flow.limit = current.or(Some((flow.outstanding - flow.outstanding / 4, now + BACK_OFF_FOR)));
         } else if !error.is_some_and(|error| error.code.may_pass()) {
             let took = now.saturating_duration_since(ticket.at);
             flow.best = Some(flow.best.map_or(took, |best| best.min(took)));
@@ -128,14 +131,16 @@ mod tests {
         let (mut admission, now) = (Admission::default(), Instant::now());
         let admit = |admission: &mut Admission| admission.admit_kind((0, 13, "put"), LIMIT, now);
         let mut tickets = Vec::from_iter((0..101).map(|_| admit(&mut admission).unwrap()));
-        admission.end(&tickets.pop().unwrap(), check_wait(LIMIT, 1, LIMIT).err().as_ref(), now);
+        for ticket in tickets.split_off(90) {
+            admission.end(&ticket, check_wait(LIMIT, 1, LIMIT).err().as_ref(), now);
+        }
         let later = admission.admit_kind((0, 13, "put"), LIMIT, now + BACK_OFF_FOR).expect("the limit has ended");
         admission.end(&later, None, now);
         let answers = tickets.iter().position(|ticket| {
             admission.end(ticket, None, now);
             admit(&mut admission).is_ok()
         });
-        assert_eq!(answers, Some(25));
+        assert_eq!(answers, Some(15), "only the first refusal sets the limit, at 75");
     }
 
     #[test]

@@ -17,7 +17,8 @@ pub struct ClientConfig {
     /// The time limit for reaching a first peer. Default 5 s.
     pub connect_deadline: Duration,
     /// The timeout of a first attempt; it doubles after each attempt that times out. If the stream delivers no reply at
-    /// all in that time, it is considered broken. Default 3 s.
+    /// all in that time, it is considered broken. With over 100 requests in flight, an attempt does not time out
+    /// while others succeed after long waits. Default 3 s.
     pub attempt_timeout: Duration,
     /// The initial retry backoff; doubles up to the maximum. Default 10 ms.
     pub backoff_min: Duration,

@@ -38,6 +38,11 @@ impl RetryBudget {
         self.used >= SAVED * PRICE && self.is_recent(now)
     }
 
+    /// Whether even a full budget could not resend this many requests.
+    pub fn cannot_cover(requests: usize) -> bool {
+        requests > SAVED as usize
+    }
+
     fn is_recent(&self, now: Instant) -> bool {
         self.spent_at.is_some_and(|at| now < at + DEBT_FOR)
     }

@@ -45,10 +45,10 @@ impl ServiceTime {
 /// Decides on a request that has `left` until its deadline and `ahead` requests before it.
 ///
 /// # Errors
-/// `DeadlineExceeded` if the wait would take over three quarters of that time. The rest allows for errors of the estimate.
+/// `DeadlineExceeded` if the wait would take over nine tenths of that time. The rest allows for errors of the estimate.
 pub fn check_wait(each: Duration, ahead: usize, left: Duration) -> Result<()> {
     let wait = each.saturating_mul(u32::try_from(ahead).unwrap_or(u32::MAX));
-    if wait <= MIN_WAIT.max(left - left / 4) {
+    if wait <= MIN_WAIT.max(left - left / 10) {
         return Ok(());
     }
     let what = format!("{SHED}: the wait would be {} ms, and {} ms are left", wait.as_millis(), left.as_millis());
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn only_a_long_wait_that_leaves_too_little_time_is_refused() {
         let is_refused = |ahead, left| check_wait(ms(1), ahead, ms(left)).is_err_and(|error| is_shed(&error));
-        assert_eq!([is_refused(7_500, 10_000), is_refused(7_501, 10_000)], [false, true]);
+        assert_eq!([is_refused(9_000, 10_000), is_refused(9_001, 10_000)], [false, true]);
         assert_eq!([is_refused(100, 1), is_refused(101, 1)], [false, true]);
         assert!(!is_shed(&Error::new(Code::DeadlineExceeded, "no answer in time")));
     }

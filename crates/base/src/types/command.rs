@@ -72,6 +72,12 @@ impl Operation {
         matches!(self, Operation::Step(step) | Operation::Repartition(step) if !step.is_once) || self.is_read()
     }
 
+    /// Whether it belongs to work that was admitted before, and so must not be shed.
+    #[doc(hidden)]
+    pub fn finishes_other_work(&self) -> bool {
+        matches!(self, Operation::Step(_) | Operation::Repartition(_) | Operation::Basic(Op::Job { .. }))
+    }
+
     /// Whether it runs user code in the executor's turn.
     pub fn is_task(&self) -> bool {
         self.footprint().is_task()

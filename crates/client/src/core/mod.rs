@@ -216,6 +216,8 @@ pub(super) struct Core {
     silences: Silences,
     adaptive_timeout: AdaptiveTimeout,
     budget: RetryBudget,
+    /// When an attempt last succeeded that took over half of the first attempt's timeout.
+    slow_success: Option<Instant>,
     effects: Vec<Effect>,
 }
 
@@ -235,6 +237,7 @@ impl Core {
             silences: Silences::default(),
             adaptive_timeout: AdaptiveTimeout::default(),
             budget: RetryBudget::default(),
+            slow_success: None,
             effects: Vec::new(),
         }
     }

@@ -15,6 +15,8 @@ const NEXT_REFUSAL: Duration = Duration::from_millis(50);
 pub(super) struct Patience {
     /// The peer gets all the time that is left, and the call is resent only on evidence of a failure.
     pub(super) is_patient: bool,
+    /// The current attempt got all the time that was left, also if the call is not patient.
+    pub(super) has_all_time: bool,
     /// A peer has said that its queue is long, so its silence proves nothing.
     was_shed: bool,
     /// The current attempt names a predecessor that was refused, so it would wait in vain.
@@ -30,7 +32,7 @@ impl Pending {
     /// Whether the current attempt has used all the time that a peer can be given.
     pub(super) fn is_out_of_time(&self, now: Instant) -> bool {
         let is_over = |at: Instant| now >= at + last_attempt(self.deadline.saturating_duration_since(at));
-        self.patience.is_patient && matches!(self.state, State::Sent { at, .. } if is_over(at))
+        self.patience.has_all_time && matches!(self.state, State::Sent { at, .. } if is_over(at))
     }
 }
 
@@ -46,7 +48,7 @@ impl Core {
             self.set_timer(next, at);
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
-        if pending.patience.is_patient {
+        if pending.patience.has_all_time {
             let error = if pending.unsure && pending.write.is_some() { error.of_unsure_write() } else { error };
             return self.finish(id, Err(error), now);
         }
@@ -78,7 +80,10 @@ impl Core {
         let is_broken = !pending.patience.was_shed && self.silences.has_been_silent_since(lane, sent);
         let is_led_elsewhere = self.routes.leader(slot).is_some_and(|leader| *leader != lane.0)
             && (self.routes.term(slot) > pending.sent_term || self.silences.is_silent(lane, now));
-        let waits = pending.patience.is_patient && !is_broken && !is_led_elsewhere;
+        // While other calls succeed after long waits, this one is more likely queued than lost.
+        let is_queued =
+            pending.patience.has_all_time && self.slow_success.is_some_and(|at| now < at + self.timing.attempt);
+        let waits = (pending.patience.is_patient || is_queued) && !is_broken && !is_led_elsewhere;
         if waits {
             self.set_timer(id, pending.deadline.min(now + SILENT));
             self.routes.want_refresh();

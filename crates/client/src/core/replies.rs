@@ -29,6 +29,9 @@ impl Core {
             Ok(reply) => {
                 self.time.observe(reply.served.time, now);
                 self.budget.earn();
+                if matches!(pending.state, State::Sent { at, .. } if now > at + self.timing.attempt / 2) {
+                    self.slow_success = Some(now);
+                }
                 let alone = pending.others.is_empty() && pending.request.op.footprint().keys.first().is_some();
                 if alone && pending.failures > 0 {
                     self.routes.answered(pending.slot, &lane.0, reply.served.term, now);

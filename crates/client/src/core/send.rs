@@ -4,6 +4,7 @@ use super::overload::last_attempt;
 use super::{ATTEMPT_BITS, Core, Effect, LaneKind, MAX_DOUBLINGS, State};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
+use keystead_base::flow::RetryBudget;
 use keystead_base::types::{MAX_ABANDONED_RANGES, NumberRange, Op, Operation, ReadLevel, SessionStamp, Slot};
 
 impl Core {
@@ -119,6 +120,7 @@ impl Core {
             self.set_state(id, State::Waiting { until: now + self.timing.backoff_max });
             return;
         }
+        let outstanding = self.pending.len();
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let peer = match pending.target.take() {
             Some(target) => Some(target),
@@ -146,7 +148,9 @@ impl Core {
         let learnt = (0..=learnt).rev().find(fits).unwrap_or(0);
         pending.doublings = learnt.max(pending.next_doublings).min(MAX_DOUBLINGS);
         pending.patience.is_patient |= self.budget.is_spent(now);
-        let left = if pending.patience.is_patient {
+        // In a growing queue a short attempt would expire, and the writes that name it as predecessor would wait in vain.
+        pending.patience.has_all_time = pending.patience.is_patient || RetryBudget::cannot_cover(outstanding);
+        let left = if pending.patience.has_all_time {
             last_attempt(left)
         } else {
             left.min(pending.attempt_timeout(&self.timing))

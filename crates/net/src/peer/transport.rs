@@ -207,6 +207,12 @@ impl PeerTransport {
         self.slots().links.get(&node).map_or(Duration::ZERO, |link| link.usual_round_trip())
     }
 
+    /// How many calls for one partition a connection may have in flight, by this node's configuration.
+    #[doc(hidden)]
+    pub fn max_handlers_per_group(&self) -> usize {
+        self.context.config.max_handlers_per_group
+    }
+
     /// The longest usual round trip to any node.
     pub fn longest_round_trip(&self) -> Duration {
         self.slots().links.values().map(|link| link.usual_round_trip()).max().unwrap_or_default()

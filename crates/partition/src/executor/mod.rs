@@ -47,7 +47,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::FlowControl;
 #[doc(hidden)]
 pub use keystead_base::flow::{CommitSummary as Lately, CommitTimes as Times};
-use keystead_base::types::{Command, GroupId, MapDescriptor, NodeId, Op, Operation, Reply, RunId};
+use keystead_base::types::{Command, GroupId, MapDescriptor, NodeId, Reply, RunId};
 use keystead_raft::{Confirmer, Group, Leadership, Verdict};
 pub use port::Commit;
 pub use port::MapWrite;
@@ -272,8 +272,7 @@ impl Executor {
     }
 
     fn check_wait(&self, job: &QueuedJob) -> Result<()> {
-        // These finish work that was admitted before.
-        if matches!(job.request.op, Operation::Step(_) | Operation::Repartition(_) | Operation::Basic(Op::Job { .. })) {
+        if job.request.op.finishes_other_work() {
             return Ok(());
         }
         let in_mailbox = || self.mailbox.max_capacity() - self.mailbox.capacity();

@@ -37,6 +37,23 @@ async fn a_call_that_is_shed_with_all_its_time_fails_at_once() {
 }
 
 #[tokio::test]
+async fn one_of_many_calls_gets_all_its_time_and_waits_while_the_queue_moves() {
+    for (reply_after, is_resent) in [(10, true), (900, false)] {
+        let now = start();
+        let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
+        core.timing.attempt = ms(1_000);
+        (1..=101).for_each(|id| core.submit(id, get(now + ms(10_000)), now));
+        let sent = sends(&mut core);
+        assert_eq!((sent[99].2.deadline_ms, sent[100].2.deadline_ms), (1_000, 9_500));
+        for (lane, wire_id, _) in &sent[..100] {
+            core.on_reply(lane, *wire_id, Ok(written()), now + ms(reply_after));
+        }
+        let effects = run(&mut core, now + ms(1_850));
+        assert_eq!(effects.iter().any(|effect| matches!(effect, Effect::Send { .. })), is_resent);
+    }
+}
+
+#[tokio::test]
 async fn without_a_budget_only_a_later_term_causes_a_resend() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);

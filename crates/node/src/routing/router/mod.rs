@@ -4,6 +4,7 @@
 mod attempt;
 mod direct;
 mod fast_path;
+mod forwards;
 mod retries;
 mod split;
 
@@ -13,6 +14,7 @@ use crate::cluster::directory::{Directory, META_MAP, meta_map};
 use crate::cluster::wire::Forward;
 use crate::replicas::hosting::Hosting;
 use bytes::Bytes;
+use forwards::Forwards;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::RetryBudget;
@@ -45,6 +47,7 @@ pub struct Router {
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
     /// Limits how often forwarded requests are resent.
     budget: Mutex<RetryBudget>,
+    forwards: Forwards,
     /// Number of requests forwarded to another peer.
     pub forwarded: AtomicU64,
     /// Number of client requests in flight.
@@ -79,12 +82,14 @@ impl Router {
     pub fn new(hosting: Arc<Hosting>, directory: Arc<Directory>) -> Self {
         let stamper = Stamper::new(&*hosting.parts.ports.random);
         let in_flight = watch::Sender::new(0);
+        let forwards = Forwards::new(hosting.parts.transport.max_handlers_per_group());
         Router {
             hosting,
             directory,
             stamper,
             leaders: Mutex::default(),
             budget: Mutex::default(),
+            forwards,
             forwarded: AtomicU64::new(0),
             in_flight,
             streamed_tasks: Arc::default(),

@@ -7,6 +7,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::{Backoff, is_shed};
 use keystead_base::types::{Command, GroupId, MapDescriptor, Operation, ReadLevel, Reply};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The pause before a refusal is returned. Callers that retry after a timeout count on it to have taken time.
@@ -35,8 +36,19 @@ impl Router {
         let (mut tries, mut caught_up, mut unsure) = (Attempts::default(), false, false);
         let leader_move_deadline =
             Instant::now() + LEADER_MOVE_TIMEOUT.min(expires.saturating_duration_since(Instant::now()) / 2);
-        let mut overload: Option<Error> = None;
+        let (mut overload, mut place) = (None::<Error>, None);
         loop {
+            if place.is_none() && hops == 0 && self.queues_to_forward(group, request) {
+                match self.forwards.enter(group, expires).await {
+                    Ok(entered) => place = Some(entered),
+                    Err(error) if is_shed(&error) => {
+                        self.hosting.flow.monitor.shed.fetch_add(1, Relaxed);
+                        clock::sleep(SHED_PAUSE.min(expires.saturating_duration_since(Instant::now()))).await;
+                        return Err(if unsure && !request.op.is_read() { error.of_unsure_write() } else { error });
+                    }
+                    Err(error) => overload = Some(error),
+                }
+            }
             let left = expires.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 let error = self.deadline_error(group, unsure && !request.op.is_read());
@@ -50,9 +62,14 @@ impl Router {
                 return Err(if unsure && !request.op.is_read() { error.of_unsure_write() } else { error });
             }
             let error = match self.attempt(group, request, map, hops, left, &mut tries).await {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => {
+                    place.iter_mut().for_each(|place| place.is_served = true);
+                    return Ok(reply);
+                }
                 Err(error) => error,
             };
+            // Only a request that needs more time keeps its place. Others may pause for long.
+            place = place.filter(|_| error.code == Code::DeadlineExceeded);
             if error.code == Code::Overloaded {
                 overload = Some(error.clone());
             }
@@ -114,6 +131,10 @@ impl Router {
                 }
             }
         }
+    }
+
+    fn queues_to_forward(&self, group: GroupId, request: &Command) -> bool {
+        group != GroupId::META && !request.op.finishes_other_work() && matches!(self.route(group, 0), Route::There(_))
     }
 
     /// The error for a request that reached its deadline, with the cause if this peer knows it.

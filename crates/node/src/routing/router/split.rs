@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
+use keystead_base::flow::is_shed;
 use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody, SessionStamp};
 use std::collections::BTreeMap;
 
@@ -174,7 +175,7 @@ fn part_of(request: &Command, positions: &[usize]) -> Result<Command> {
 /// Derives the outcome of the whole request from the responses of its parts, each with the positions of its keys.
 fn combine_results(answers: Vec<Result<(Vec<usize>, Reply)>>, is_read: bool) -> Result<Reply> {
     let may_have_run = |code| matches!(code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable);
-    let refused = |error: &Error| error.code.may_pass() && !may_have_run(error.code);
+    let refused = |error: &Error| is_shed(error) || error.code.may_pass() && !may_have_run(error.code);
     let nothing_done = answers.iter().all(|answer| answer.as_ref().is_err_and(refused));
     let final_error = |error: Error| if is_read || nothing_done { error } else { error.of_unsure_write() };
     merge(answers.into_iter().collect::<Result<_>>().map_err(final_error)?)
@@ -230,6 +231,10 @@ mod tests {
             assert_eq!(code(parts), Code::OutcomeUnknown);
         }
         assert_eq!(code(vec![ended(Code::OutcomeUnknown), ended(Code::OutcomeUnknown)]), Code::OutcomeUnknown);
+        let second = std::time::Duration::from_secs(1);
+        let shed = || Err(keystead_base::flow::check_wait(second, 9, second).unwrap_err());
+        assert!(is_shed(&of(vec![shed(), shed()]).unwrap_err()));
+        assert_eq!(code(vec![shed(), written(3)]), Code::OutcomeUnknown);
     }
 
     #[test]

@@ -59,3 +59,19 @@ async fn a_command_waits_for_room_in_the_mailbox() {
         assert_eq!(answer(reply.unwrap()).await.unwrap_err().code, Code::TaskFailed);
     }
 }
+
+#[tokio::test]
+async fn a_turn_of_slow_tasks_answers_the_first_before_it_runs_the_last() {
+    let three = Three::start_with(ExecutorConfig::default(), Arc::new(Nothing), Arc::new(Plodding)).await;
+    let mut replies = Vec::new();
+    for number in 1..=4 {
+        // The put ends a group of tasks.
+        replies.push(ask(&three, TIMEOUT).await.unwrap());
+        replies.push(three.ask(put(number), later()).unwrap());
+    }
+    let before = three.group(1).status().last_log;
+    for reply in replies {
+        drop(answer(reply).await);
+    }
+    until("several entries", || three.group(1).status().last_log >= before + 3).await;
+}

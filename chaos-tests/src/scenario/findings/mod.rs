@@ -17,6 +17,7 @@ mod leases;
 mod lost_proposal;
 mod old_batch_in_a_new_term;
 mod overlay_is_dropped;
+mod overload;
 mod overtaken_proposal;
 mod overwritten_entry;
 mod parked;
@@ -114,6 +115,7 @@ pub fn findings() -> Vec<Finding> {
         finding("clock-jumps", "rule: time follows a majority's clocks", progress::clock_jumps),
         finding("slow-network", "rule: timeouts follow the round trip", progress::slow_network),
         finding("slow-disk", "rule: a slow peer leads nothing", progress::slow_disk),
+        finding("overload", "rule: what cannot be served is refused quickly", overload::scenario),
     ];
     all.into_iter().filter(|finding: &Finding| injected::can_run(finding.name)).collect()
 }

@@ -49,13 +49,15 @@ pub(super) struct Setting {
     pub(super) peers: usize,
     /// The round trip between any two peers, if it is not the simulator's usual one.
     pub(super) round_trip: Option<Duration>,
+    /// Whether the partition commits one command at a time.
+    pub(super) is_serial: bool,
     /// All faults end at this time, and the run at five times that.
     pub(super) healed_at: Duration,
 }
 
 impl Default for Setting {
     fn default() -> Self {
-        Setting { peers: NAMES.len(), round_trip: None, healed_at: HEALED_AT }
+        Setting { peers: NAMES.len(), round_trip: None, is_serial: false, healed_at: HEALED_AT }
     }
 }
 
@@ -186,7 +188,8 @@ where
     for (at, name) in names.iter().enumerate() {
         let (endpoints, leaders, said) = (endpoints.clone(), leaders.clone(), said.clone());
         let nodes = director.clone();
-        let run = move |life| peer(life, at, endpoints.clone(), leaders.clone(), (said.clone(), nodes.clone()));
+        let run =
+            move |life| peer(life, (at, setting), endpoints.clone(), leaders.clone(), (said.clone(), nodes.clone()));
         machines.push(simulation.machine(name, run));
         for (other, round_trip) in names[..at].iter().zip(setting.round_trip.into_iter().cycle()) {
             simulation.set_distance(name, other, round_trip / 2);
@@ -222,7 +225,7 @@ async fn sleep_for(_: JobContext, ms: u64) -> Result<(), TaskError> {
 
 async fn peer(
     life: Life,
-    at: usize,
+    (at, setting): (usize, Setting),
     seeds: Vec<String>,
     leaders: LeaderLog,
     (said, director): (Rc<RefCell<Vec<String>>>, Rc<Director>),
@@ -255,6 +258,9 @@ async fn peer(
         settings.log.segment_bytes = 128 << 10;
         settings.log.slack_bytes = 768 << 10;
         settings.parking.after = Some(QUIET);
+        if setting.is_serial {
+            (settings.executor.max_turn, settings.executor.max_in_flight) = (1, 1);
+        }
     };
     let builder = Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter);
     let failed = match builder.job(SLEEP, sleep_for).start().await {

@@ -14,17 +14,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longer than any script.
-const LASTING: Duration = Duration::from_secs(120);
-const SETTING: Setting = Setting { peers: NAMES.len(), round_trip: None, healed_at: LASTING };
+pub(super) const LASTING: Duration = Duration::from_secs(120);
+pub(super) const SETTING: Setting =
+    Setting { peers: NAMES.len(), round_trip: None, is_serial: false, healed_at: LASTING };
 /// Until the leaders are where the placement wants them.
-const SETTLING: Duration = Duration::from_secs(8);
+pub(super) const SETTLING: Duration = Duration::from_secs(8);
 const HOUR_MS: i64 = 3_600_000;
 
 fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-fn text(error: Error) -> String {
+pub(super) fn text(error: Error) -> String {
     error.to_string()
 }
 
@@ -50,7 +51,7 @@ async fn prepare(peers: &Peers) -> Result<Client, String> {
     Ok(client)
 }
 
-async fn patient_client(peers: &Peers, endpoints: &[String]) -> Result<Client, String> {
+pub(super) async fn patient_client(peers: &Peers, endpoints: &[String]) -> Result<Client, String> {
     let builder = Client::builder().config(ClientConfig { keepalive: None, ..ClientConfig::default() });
     let builder = builder.network(Arc::new(peers.life.network.clone())).random(peers.life.random.clone());
     builder.connect(endpoints.to_vec()).await.map_err(text)

@@ -77,6 +77,9 @@ pub struct FailoverArgs {
     /// Seconds until a killed peer restarts or a stopped peer resumes [default: 2; stopped: 5]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub away: Option<u32>,
+    /// Also run a pipeline of 50,000 events a second that holds at least this many timers
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1_000..=100_000_000))]
+    pub timers: Option<u32>,
 }
 
 /// `elastic`.

@@ -3,7 +3,7 @@
 //! In each round a peer is killed or stopped, stays down for a while, returns, and regains its leaderships. Gaps are
 //! measured from the fault to the end of the round, so they include the cost of the return.
 
-use super::progress;
+use super::{progress, timers};
 use crate::answers::{self, Answer, Gap, longest_gaps, quantile};
 use crate::chart;
 use crate::cli::{FailoverArgs, Options};
@@ -75,8 +75,11 @@ pub async fn run(options: &Options, args: &FailoverArgs) -> Result<Report> {
     let settings = Settings { partitions: Some(args.partitions), ..Settings::default() };
     let demand = Demand { rate: args.rate, keys: KEYS, writes: Writes::Increments, simple: &[] };
     let mut stage = Stage::begin(PEERS, options, settings, demand).await?;
+    if let Some(count) = args.timers {
+        timers::launch(&stage.observer, count).await?;
+    }
+    let calm = stage.load.now() + WARM_UP / 2..stage.load.now() + WARM_UP;
     clock::sleep(WARM_UP).await;
-    let calm = WARM_UP / 2..WARM_UP;
     let answers = stage.load.answers_since(calm.start);
     let [median, slow] = [0.5, 0.99].map(|at| ms(answers::latency(&answers, &calm, at)));
     progress(format!("before the first fault: p50 {median:.1} ms, p99 {slow:.1} ms"));
@@ -88,6 +91,9 @@ pub async fn run(options: &Options, args: &FailoverArgs) -> Result<Report> {
     }
     let finished = stage.load.finish().await?;
     stage.fleet.check_running()?;
+    if args.timers.is_some() {
+        report.tell("events of the pipeline", timers::check_progress(&stage.observer).await? as f64, "");
+    }
     figures(&mut report, args, &rounds, &finished, &calm);
     Ok(report)
 }

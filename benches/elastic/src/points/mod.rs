@@ -6,6 +6,7 @@ mod failover;
 mod idle;
 mod power;
 mod recreate;
+mod timers;
 
 use crate::cli::{Options, Point};
 use crate::report::Report;

@@ -104,9 +104,16 @@ async fn a_merged_partition_runs_more_jobs_than_one_may_take() {
         let job = client.start_job("wait", "b", null(), 5 * TIMEOUT).await?;
         client.cancel_job(job.id).await
     });
-    fill.buffer_unordered(64).try_collect::<Vec<_>>().await.unwrap();
+    let ended = fill.buffer_unordered(64).try_collect::<Vec<_>>().await.unwrap();
     let last = client.start_job("wait", "a", null(), 5 * TIMEOUT).await.unwrap();
-    until("its start", async || client.job(last.id).await.unwrap().state == JobState::Running).await;
+    // Callers that keep the runner busy with the other partition's rows must not keep the job from starting.
+    let wake_runner = || async {
+        while client.job(last.id).await.unwrap().state != JobState::Running {
+            client.cancel_job(ended[0].id).await.unwrap();
+        }
+    };
+    let started = keystead::clock::timeout(TIMEOUT, futures::future::join_all((0..16).map(|_| wake_runner())));
+    started.await.expect("it starts");
     client.set_partitions(1).await.unwrap();
     assert_eq!(client.wait_job(last.id, TIMEOUT, |_| ()).await.unwrap().state, JobState::Done);
 }

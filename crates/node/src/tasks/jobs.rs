@@ -98,6 +98,8 @@ impl Jobs {
                     self.poll_group(group, &hosted);
                 }
             }
+            // The next poll may be due already, and an attempt that was just spawned waits for this thread.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -161,7 +161,7 @@ fn plan(
 
 /// Members eligible for data: those that are alive, and those that have replicas and are not declared dead.
 pub(super) fn candidates(view: &MetaView, liveness: &Liveness) -> Vec<RingNode> {
-    let partitions = view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META);
+    let partitions = view.placement.values().map(|placed| &placed.row).filter(|row| view.is_in_use(row.group));
     let holders: BTreeSet<NodeId> = partitions.flat_map(PlacementRow::all).map(|(_, node)| node).collect();
     let takes = |node: &NodeId| liveness.alive.contains(node) && !liveness.full.contains(node);
     let stays =

@@ -242,7 +242,7 @@ fn members(before: &MetaView, after: &MetaView, liveness: &Liveness, new: &[Node
 /// Per node the replicas that it holds, and the partitions that it should lead: none without a quorum.
 fn counts(view: &MetaView, liveness: &Liveness) -> (BTreeMap<NodeId, usize>, BTreeMap<NodeId, usize>) {
     let (mut held, mut led) = (BTreeMap::new(), BTreeMap::new());
-    for row in view.placement.values().map(|placed| &placed.row).filter(|row| row.group != GroupId::META) {
+    for row in view.ranges().iter().filter_map(|range| view.placement_of(range.id.group())) {
         row.replicas.iter().for_each(|(_, node)| *held.entry(*node).or_default() += 1);
         let alive = || row.replicas.iter().map(|(_, node)| *node).filter(|node| liveness.alive.contains(node));
         if let Some(leader) = alive().next().filter(|_| alive().count() * 2 > row.replicas.len()) {

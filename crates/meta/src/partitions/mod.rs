@@ -7,7 +7,7 @@ mod changes;
 mod policy;
 mod shards;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use changes::{KEEP_RETIRED_MS, MAX_FACTOR, RESTORE_MARKER, abandon, begin, commit, set_count, tidy};
 pub use policy::{Demand, Proposal, SATURATED_PERCENT, adopt, count_for_peers, mark_automatic, propose};
@@ -243,6 +243,12 @@ impl MetaView {
     pub fn is_retired(&self, group: GroupId) -> bool {
         let Some((table, id)) = self.partition_table().zip(group.partition()) else { return false };
         id.0 < table.next_id && matches!(self.extensions.partitions.by_id.get(&id), None | Some((_, Stage::Retired(_))))
+    }
+
+    /// Whether a group is a partition that serves or is being filled. Retired replicas are about to be deleted, so they
+    /// must not influence the placement.
+    pub fn is_in_use(&self, group: GroupId) -> bool {
+        group.partition().is_some() && !self.is_retired(group)
     }
 
     /// The change that has retired a partition, unless that is forgotten.

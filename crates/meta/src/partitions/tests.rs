@@ -45,6 +45,14 @@ fn commit_next(rows: &mut Rows) -> Option<Change> {
     Some(change)
 }
 
+/// Three peers whose three partitions have split into 12. They still hold the parents.
+pub(crate) fn just_split() -> Rows {
+    let mut rows = grid(3, 3);
+    set(&mut rows, Some(12));
+    while commit_next(&mut rows).is_some() {}
+    rows
+}
+
 #[test]
 fn every_slot_has_one_partition_after_each_change() {
     let (mut rows, mut ids) = (grid(3, 1), vec![PartitionId(0)]);

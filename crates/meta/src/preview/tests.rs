@@ -3,6 +3,7 @@
 use super::super::testing::Rows;
 use super::super::{formed, plan_moves};
 use super::*;
+use crate::partitions::tests::just_split;
 
 const LIMITS: MoveLimits = MoveLimits { per_grid: 8, per_node: 4 };
 
@@ -37,6 +38,14 @@ fn where_nothing_is_imagined_nothing_moves() {
     let preview = shown(&rows, &liveness, &what_if(0, &[], &[])).expect("a preview");
     assert_eq!((preview.moves.len(), preview.missing, preview.under_way), (0, 0, 0));
     assert!(preview.members.iter().all(|member| member.replicas == (64, 64) && member.leaders.0 == member.leaders.1));
+}
+
+#[test]
+fn the_parents_of_a_split_are_not_counted() {
+    let rows = just_split();
+    let liveness = Liveness { alive: rows.view().members.keys().copied().collect(), ..Liveness::default() };
+    let preview = shown(&rows, &liveness, &what_if(1, &["n2"], &[])).expect("a preview");
+    assert_eq!((then(&preview, "n1").0, then(&preview, "n2")), (12, (0, 0)));
 }
 
 #[test]

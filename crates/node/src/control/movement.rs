@@ -82,9 +82,9 @@ impl Stability {
     }
 }
 
-/// Whether a member holds partition replicas, apart from the meta group replica that every member has.
+/// Whether a member holds replicas that would have to be replaced.
 fn has_data(view: &MetaView, node: NodeId) -> bool {
-    view.held_by(node).any(|(group, _)| group != GroupId::META)
+    view.held_by(node).any(|(group, _)| view.is_in_use(group))
 }
 
 #[derive(Default)]

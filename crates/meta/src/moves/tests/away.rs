@@ -1,6 +1,7 @@
 //! Tests of how the replicas of unreachable peers are replaced.
 
 use super::*;
+use crate::partitions::tests::just_split;
 
 #[test]
 fn a_joining_peer_replaces_an_unreachable_one() {
@@ -35,6 +36,20 @@ fn a_replacement_peer_takes_all_replicas_immediately() {
     liveness = all_alive(&rows);
     settle(&mut rows, &liveness, &LIMITS);
     assert!(held(&rows.view()).values().all(|count| (43..=53).contains(count)), "{:?}", held(&rows.view()));
+}
+
+#[test]
+fn a_replaced_peer_keeps_no_share_for_its_retired_replicas() {
+    for heir in 44..64 {
+        let mut rows = just_split();
+        join(&mut rows, heir, None);
+        let mut liveness = Liveness { heir: Some(NodeId(heir)), ..all_alive(&rows) };
+        liveness.alive.remove(&NodeId(22));
+        settle(&mut rows, &liveness, &LIMITS);
+        let led = rows.view().table().iter().filter(|nodes| nodes[0] == NodeId(heir)).count();
+        assert!(led >= 3, "peer {heir} leads {led} of 12 partitions");
+        assert_eq!(plan_moves(&rows.view(), &liveness, &LIMITS), Ok(MovePlan::default()));
+    }
 }
 
 #[test]

@@ -36,6 +36,22 @@ async fn a_peer_stays_ready_while_children_are_formed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn metrics_and_doctor_leave_out_the_parent_of_a_split() {
+    let (grid, client) = start(Grid::builder(), 1).await;
+    let map = grid.map::<str, String>("halves").await.unwrap();
+    for key in ["a", "b"] {
+        map.put(key, &"x".repeat(100_000)).await.unwrap();
+    }
+    client.set_partitions(2).await.unwrap();
+    until("the split", async || grid.node().directory.view().partitions() == 2).await;
+    let metrics = grid.node().metrics();
+    let counts = ["keystead_partitions_under_replicated ", "keystead_partition_leaders "];
+    let counts = counts.map(|name| metrics.lines().find_map(|line| line.strip_prefix(name)));
+    let largest = grid.node().doctor.report().await.largest_partition;
+    assert_eq!((counts, largest.map(|bytes| bytes / 100_000)), ([Some("2"); 2], Some(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_job_stops_when_its_leader_learns_of_a_change_whose_seal_it_has_missed() {
     let steps = Arc::new(AtomicUsize::new(0));
     let counted = steps.clone();

@@ -87,9 +87,10 @@ fn readings(node: &Node) -> Vec<Reading> {
     let view = node.directory.view();
     let wanted = view.grid.as_ref().map_or(0, |grid| grid.row.replicas);
     let node_is_alive = |id| node.directory.is_alive(id);
+    let serves = |group: GroupId| group.partition().is_some_and(|id| view.is_current(id));
     let short = view.placement.iter().filter(|(group, row)| {
         let here = row.row.replicas.iter().filter(|(_, node)| node_is_alive(*node)).count();
-        **group != GroupId::META && here < wanted
+        serves(**group) && here < wanted
     });
     let elections = &node.hosting.parts.group_config.elections;
     let tasks = &node.hosting.parts.tasks;
@@ -164,7 +165,7 @@ fn readings(node: &Node) -> Vec<Reading> {
         (
             "partition_leaders",
             "Partitions led by this peer",
-            partitions().filter(|(_, h)| h.leadership().is_me).count() as u64,
+            partitions().filter(|(group, h)| serves(*group) && h.leadership().is_me).count() as u64,
             false,
         ),
         (

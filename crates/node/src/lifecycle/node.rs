@@ -81,7 +81,8 @@ pub struct Node {
     pub(crate) clock_watch: Arc<ClockWatch>,
     pub(crate) movement: Arc<Movement>,
     pub(crate) repartitions: Arc<crate::control::repartition::RepartitionStats>,
-    pub(crate) doctor: Arc<Doctor>,
+    #[doc(hidden)]
+    pub doctor: Arc<Doctor>,
     pub stats: Arc<Stats>,
     #[doc(hidden)]
     pub tables: crate::admin::metrics::TableStats,

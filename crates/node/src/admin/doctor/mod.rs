@@ -119,7 +119,7 @@ impl Doctor {
             memory_exhausted: parts.memory.is_exhausted(),
             largest_partition: led
                 .iter()
-                .filter(|(group, _)| *group != GroupId::META)
+                .filter(|(group, _)| view.is_in_use(*group))
                 .map(|(_, hosted)| hosted.state.size().1 as u64)
                 .max(),
             stuck_threads: parts.tasks.stuck_threads() as u32,

@@ -72,6 +72,13 @@ impl GridClock {
         self.doubted.notified().await;
     }
 
+    /// When another clock showed `wall_ms`, in the reply to a call that was `sent` then and has just ended. It is the
+    /// moment of the call that agrees best with this clock: at the midpoint, a pause here would shift all readings alike.
+    pub fn moment_of(&self, wall_ms: u64, sent: Instant) -> Instant {
+        let age = Duration::from_millis(self.unix_ms().saturating_sub(wall_ms));
+        sent + sent.elapsed().saturating_sub(age)
+    }
+
     /// Whether another clock agrees with the machine's.
     pub fn is_close_to(&self, other: &ClockReading) -> bool {
         other.wall_now_ms().abs_diff(self.wall_ms().cast_signed()) <= TOLERANCE_MS
@@ -214,6 +221,17 @@ mod tests {
         let clock = jumped(NOON + HOUR);
         sleep(Duration::from_secs(7)).await;
         assert_eq!(clock.unix_ms(), NOON + 7_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_during_a_comparison_does_not_move_the_time() {
+        let now = NOON + 8_000;
+        for (wall_ms, time) in [(NOON, now), (now, now), (now + HOUR, now + HOUR), (NOON - HOUR, now - HOUR)] {
+            let (clock, sent) = (jumped(now), Instant::now());
+            sleep(Duration::from_secs(8)).await;
+            clock.compare(&[ClockReading { at: clock.moment_of(wall_ms, sent), wall_ms, agreed_ms: None }; 2], 3);
+            assert_eq!(clock.unix_ms(), time, "the others answered {wall_ms}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

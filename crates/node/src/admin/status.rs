@@ -120,8 +120,8 @@ impl Status {
         reports
     }
 
-    /// The clocks of some other members, each with the midpoint of its round trip. Just after the start, gossip and the
-    /// metadata may name none yet, so the voters of the local replicas are asked.
+    /// The clocks of some other members. Just after the start, gossip and the metadata may name none yet, so the
+    /// voters of the local replicas are asked.
     pub async fn clocks(&self, turn: &mut usize, most: usize) -> Vec<ClockReading> {
         let mut others = self.some_others(turn, most);
         if others.is_empty() || !self.hosting.clock.is_confirmed() {
@@ -132,7 +132,8 @@ impl Status {
             let sent = Instant::now();
             let report = self.report_of(node, false).await?;
             self.transport.record_round_trip(node, sent.elapsed());
-            Some(ClockReading { at: sent + sent.elapsed() / 2, wall_ms: report.time.ms(), agreed_ms: report.agreed_ms })
+            let wall_ms = report.time.ms();
+            Some(ClockReading { at: self.hosting.clock.moment_of(wall_ms, sent), wall_ms, agreed_ms: report.agreed_ms })
         });
         let (mut asked, mut clocks, own) = (FuturesUnordered::from_iter(asked), Vec::new(), &self.hosting.clock);
         let majority = self.directory.view().members.len().max(asked.len() + 1) / 2 + 1;

@@ -15,8 +15,10 @@ const SLOW_WRITES: u32 = 5;
 /// How long a disk stays slow without a write. Taking leaderships back causes writes, so the time doubles with each
 /// relapse.
 const SLOW_FOR: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(3_600));
-/// A starved peer recovers as soon as it leads nothing, so it stays slow for this long.
+/// A starved leader recovers as soon as it leads nothing, so it stays slow for this long.
 const STARVED_FOR: Duration = Duration::from_secs(60);
+/// The same for a peer that led nothing, such as one that was catching up after its start.
+const FOLLOWER_STARVED_FOR: Duration = Duration::from_secs(2);
 /// For how long another peer must have had enough CPU time before it takes over from one that has not.
 const RELIEVED_FOR: Duration = Duration::from_secs(2);
 
@@ -26,7 +28,7 @@ pub(crate) struct Slowness {
     is_disk_slow: bool,
     /// How often that has ended since the last fast write.
     retrials: u32,
-    starved: Option<Instant>,
+    starved_until: Option<Instant>,
     /// The time of the last check, and the process's CPU time then.
     checked: Option<(Instant, Duration)>,
     /// Whether only a peer with CPU time to spare is faster.
@@ -41,18 +43,27 @@ impl Slowness {
         let (now, monitor) = (Instant::now(), &hosting.flow.monitor);
         let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         if self.gets_little_cpu(now, used) && monitor.is_starved() {
-            self.starved = Some(now);
+            self.note_starved(now, hosting.all().iter().any(|(_, hosted)| hosted.leadership().is_me));
         }
         let has_slow_disk = self.has_slow_disk(hosting.parts.log.slow_writes(), now);
         self.needs_cpu = monitor.lacks_cpu() || !has_slow_disk;
         if has_slow_disk {
             Some("each write to its disk takes 200 ms or more")
-        } else if self.starved.is_some_and(|at| now < at + STARVED_FOR) {
+        } else if self.is_starved(now) {
             Some("it has lately had too little CPU time")
         } else {
             self.spare_since.clear();
             None
         }
+    }
+
+    fn note_starved(&mut self, now: Instant, leads: bool) {
+        let until = now + if leads { STARVED_FOR } else { FOLLOWER_STARVED_FOR };
+        self.starved_until = self.starved_until.max(Some(until));
+    }
+
+    fn is_starved(&self, now: Instant) -> bool {
+        self.starved_until.is_some_and(|until| now < until)
     }
 
     fn has_slow_disk(&mut self, series: Option<(u32, Instant)>, now: Instant) -> bool {
@@ -97,6 +108,17 @@ mod tests {
         assert_eq!([0, 100, 200].map(|from| slow_for(&mut slowness, from)), [10, 20, 40]);
         assert!(!slowness.has_slow_disk(None, at(300)), "a fast write");
         assert_eq!(slow_for(&mut slowness, 400), 10);
+    }
+
+    #[test]
+    fn only_a_starved_leader_stays_slow_for_a_minute() {
+        let (mut slowness, begin) = (Slowness::default(), Instant::now());
+        let at = |seconds| begin + Duration::from_secs(seconds);
+        let recovers_at = [(0, false), (10, true), (11, false)].map(|(now, leads)| {
+            slowness.note_starved(at(now), leads);
+            (now..100).find(|then| !slowness.is_starved(at(*then)))
+        });
+        assert_eq!(recovers_at, [2, 70, 70].map(Some));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The queue of the requests that this peer forwards to a partition's leader.
 //!
-//! A leader handles a limited number of a peer's calls for one partition, and refuses the others. They wait here in order
+//! A leader handles a limited number of a peer's calls for one partition, and refuses the others. They wait here
 //! instead of being resent, and are shed by the same rule as in the partition's own queue. A queue that stalls lets them
 //! pass, since those ahead may be waiting for a lock on another slot.
 
@@ -38,8 +38,7 @@ pub(super) struct Place<'a> {
     forwards: &'a Forwards,
     group: GroupId,
     permit: Option<OwnedSemaphorePermit>,
-    /// Whether the leader has served the request. Failures say nothing about how fast it works.
-    pub(super) is_served: bool,
+    is_served: bool,
 }
 
 impl Forwards {
@@ -101,6 +100,13 @@ impl Forwards {
     }
 }
 
+impl Place<'_> {
+    /// Records an attempt's answer. A final error is work done; a refusal says nothing about how fast the leader works.
+    pub(super) fn record<T>(&mut self, answer: &Result<T>) {
+        self.is_served = !answer.as_ref().is_err_and(|error| error.code.may_pass());
+    }
+}
+
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         let mut queues = lock(&self.forwards.queues);
@@ -128,19 +134,20 @@ mod tests {
     const GROUP: GroupId = GroupId(1);
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// A hundred requests take 100 ms each, one at a time. Returns how another ends that arrives after 2 s.
+    /// A hundred requests take 100 ms each, one at a time, and two in three end in a task's error. Returns how another
+    /// ends that arrives after 2 s.
     async fn behind_a_hundred(group: GroupId, within: Duration) -> Result<()> {
         let forwards = Forwards::new(1);
-        let forward = async || {
+        let forward = async |number: u32| {
             let mut place = forwards.enter(GROUP, Instant::now() + SECOND * 60).await.expect("a burst is not refused");
             clock::sleep(SECOND / 10).await;
-            place.is_served = true;
+            place.record(&if number.is_multiple_of(3) { Ok(()) } else { Err(Error::new(Code::TaskFailed, "no")) });
         };
         let last = async {
             clock::sleep(SECOND * 2).await;
             forwards.enter(group, Instant::now() + within).await.map(drop)
         };
-        let (_, ended) = tokio::join!(join_all((0..100).map(|_| forward())), last);
+        let (_, ended) = tokio::join!(join_all((0..100).map(forward)), last);
         assert!(lock(&forwards.queues).is_empty());
         ended
     }
@@ -148,7 +155,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_standing_queue_refuses_only_what_would_be_late() {
         assert!(is_shed(&behind_a_hundred(GROUP, SECOND * 5).await.unwrap_err()));
-        behind_a_hundred(GROUP, SECOND * 20).await.expect("it has time to wait");
+        behind_a_hundred(GROUP, SECOND * 10).await.expect("it has time to wait");
         behind_a_hundred(GroupId(2), SECOND).await.expect("another partition");
     }
 

@@ -61,13 +61,9 @@ impl Router {
                 let error = Error::new(Code::NotLeader, "it has been split or merged").at(group_name(group));
                 return Err(if unsure && !request.op.is_read() { error.of_unsure_write() } else { error });
             }
-            let error = match self.attempt(group, request, map, hops, left, &mut tries).await {
-                Ok(reply) => {
-                    place.iter_mut().for_each(|place| place.is_served = true);
-                    return Ok(reply);
-                }
-                Err(error) => error,
-            };
+            let answer = self.attempt(group, request, map, hops, left, &mut tries).await;
+            place.iter_mut().for_each(|place| place.record(&answer));
+            let Err(error) = answer else { return answer };
             // Only a request that needs more time keeps its place. Others may pause for long.
             place = place.filter(|_| error.code == Code::DeadlineExceeded);
             if error.code == Code::Overloaded {

@@ -117,7 +117,7 @@ impl Router {
             if !error.code.may_pass() || !groups.keys().any(|group| view.is_retired(*group)) {
                 return Err(if unsure { error.of_unsure_write() } else { error });
             }
-            unsure |= error.code == Code::OutcomeUnknown && !request.op.is_read();
+            unsure |= matches!(error.code, Code::OutcomeUnknown | Code::ResendFrom) && !request.op.is_read();
             groups = self.groups_of(&request)?;
         }
     }
@@ -174,7 +174,9 @@ fn part_of(request: &Command, positions: &[usize]) -> Result<Command> {
 
 /// Derives the outcome of the whole request from the responses of its parts, each with the positions of its keys.
 fn combine_results(answers: Vec<Result<(Vec<usize>, Reply)>>, is_read: bool) -> Result<Reply> {
-    let may_have_run = |code| matches!(code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable);
+    // `ResendFrom` may follow an attempt that is still on its way.
+    let may_have_run =
+        |code| matches!(code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::PeerUnreachable | Code::ResendFrom);
     let refused = |error: &Error| is_shed(error) || error.code.may_pass() && !may_have_run(error.code);
     let nothing_done = answers.iter().all(|answer| answer.as_ref().is_err_and(refused));
     let final_error = |error: Error| if is_read || nothing_done { error } else { error.of_unsure_write() };
@@ -235,6 +237,7 @@ mod tests {
         let shed = || Err(keystead_base::flow::check_wait(second, 9, second).unwrap_err());
         assert!(is_shed(&of(vec![shed(), shed()]).unwrap_err()));
         assert_eq!(code(vec![shed(), written(3)]), Code::OutcomeUnknown);
+        assert_eq!(code(vec![shed(), ended(Code::ResendFrom)]), Code::OutcomeUnknown);
     }
 
     #[test]

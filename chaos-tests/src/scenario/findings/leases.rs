@@ -91,9 +91,6 @@ async fn script(mut trio: Trio, next: Next) -> ScriptResult {
         trio.crash(2, Death::Kill);
         trio.start(2).await?;
     }
-    for id in [2, 3] {
-        trio.at(id)?.group.set_leader_suspected(true);
-    }
     let begun = Instant::now();
     let leader = loop {
         if let Some(leader) = [2, 3].into_iter().find(|id| trio.at(*id).is_ok_and(|at| *at.executor.leads().borrow())) {
@@ -101,6 +98,10 @@ async fn script(mut trio: Trio, next: Next) -> ScriptResult {
         }
         if begun.elapsed() > lease * 20 {
             return Err("no leader is elected".to_owned());
+        }
+        // Repeated as a peer does, because a restarted replica drops the hint when it recalls its leader.
+        for id in [2, 3] {
+            trio.at(id)?.group.set_leader_suspected(true);
         }
         if next != Next::Transfer {
             let candidate = if let Next::Campaign(id) = next { id } else { 3 };

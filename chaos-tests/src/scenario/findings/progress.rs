@@ -1,13 +1,14 @@
 //! On complete peers: faults that leave a majority able to work, and that last. The seed selects the peers.
 //!
 //! Must hold: while the fault lasts, writes, changes of the metadata and a pipeline go on, and nothing expires early.
+//! Beside a cut link, so do splits, transactions and watches.
 
 use super::peers::{COUNTER, MAP, NAMES, Peers, Setting, direct_on};
 use super::steps::ScriptResult;
 use crate::checks::Violation;
 use crate::nemesis::{Death, Fault};
 use keystead::client::{Client, ClientConfig};
-use keystead::clock::{Instant, sleep};
+use keystead::clock::{Instant, sleep, timeout};
 use keystead::error::Error;
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use std::sync::Arc;
@@ -73,6 +74,27 @@ async fn check_progress(peers: &Peers, at: usize, map: &str) -> ScriptResult {
     within(seconds(10), "the pipeline advances", advances).await
 }
 
+/// Commits a transaction over many slots through one peer, and sees each of its writes in a watch there.
+async fn check_transaction_and_watch(peers: &Peers, at: usize, map: &str) -> ScriptResult {
+    let failed = |error: Error| format!("through {}: {error}", NAMES[at]);
+    let client = patient_client(peers, &peers.endpoints[at..=at]).await?;
+    let mut watch = client.watch(map).snapshot().start();
+    let mut unseen = Vec::from_iter((0..20).map(|number| format!("t{number}")));
+    let check = async {
+        while !watch.next().await?.live {}
+        let batch = unseen.iter().fold(client.atomic_batch(), |batch, key| batch.increment(map, key, 1));
+        // The watch shows whether it was committed.
+        let _ = batch.commit().await?;
+        while !unseen.is_empty() {
+            let events = watch.next().await?.events;
+            unseen.retain(|key| events.iter().all(|event| event.key != key.as_bytes()));
+        }
+        Ok(())
+    };
+    let ended = timeout(seconds(5), Box::pin(check)).await;
+    ended.map_err(|_| format!("a watch through {} has not seen {unseen:?}", NAMES[at]))?.map_err(failed)
+}
+
 async fn findings(client: &Client, kind: &str) -> Vec<String> {
     let findings = client.doctor().await.map(|checkup| checkup.findings).unwrap_or_default();
     findings.into_iter().filter(|finding| finding.kind == kind).map(|finding| finding.what).collect()
@@ -88,6 +110,11 @@ pub(super) fn one_cut_link(seed: u64) -> Vec<Violation> {
         sleep(seconds(8)).await;
         for (at, name) in NAMES.iter().enumerate() {
             check_progress(&peers, at, name).await?;
+        }
+        client.set_partitions(3).await.map_err(text)?;
+        within(seconds(10), "the split", async || client.partitions().await.is_ok_and(|all| all.len() == 3)).await?;
+        for (at, name) in NAMES.iter().enumerate() {
+            check_transaction_and_watch(&peers, at, name).await?;
         }
         let link = format!("{} cannot connect to {}", NAMES[one], NAMES[other]);
         let is_named = async || findings(&client, "cut_link").await.iter().any(|what| what.starts_with(&link));

@@ -12,6 +12,10 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
+/// The allocator of the `keystead` command, as which this program also runs.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs Keystead nodes in simulation.
 #[derive(Parser)]
 #[command(name = "chaos-tests")]

@@ -68,7 +68,7 @@ struct Run {
 pub(super) fn run(seed: u64) -> Vec<Violation> {
     let shape = Kind::Pipelines.shape(seed);
     crate::event!("views", "{shape:?}");
-    let plan = draw_plan(seed, &shape);
+    let plan = draw_plan(seed, &shape, CALM_UNTIL);
     let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);
     let (far_jump, witnessed) = (plan.faults.iter().any(far), Witnessed::new(COPIES));
     let records = Records { kind: Kind::Pipelines, far_jump, witnessed, ..Records::default() };

@@ -4,7 +4,7 @@ use super::super::clients::{check_error, connect, count_answer, is_unknown};
 use super::definition::{ACCOUNTS, BALANCES, NAME, PUSH, SUBSCRIPTION};
 use super::ledger::{ONCE, Read};
 use super::workload::{Origin, Posting, Sum};
-use super::{CALM_UNTIL, QUIET_FROM, Run};
+use super::{QUIET_FROM, Run};
 use crate::dice::Dice;
 use crate::machine::Life;
 use crate::trace;
@@ -179,7 +179,7 @@ pub(super) async fn interrupt(life: &Life, run: &Run) {
     let mut dice = Dice::new(run.workload.seed, "pauses");
     let (pauses, apart_ms, longest_ms) = *dice.pick(&[(0, 0, 0), (1, 2_500, 800), (2, 2_000, 300), (10, 400, 0)]);
     for _ in 0..pauses {
-        sleep(CALM_UNTIL.saturating_sub(trace::now()) + Duration::from_millis(dice.between(0, apart_ms))).await;
+        sleep(run.calm_until.saturating_sub(trace::now()) + Duration::from_millis(dice.between(0, apart_ms))).await;
         if trace::now() >= QUIET_FROM {
             return;
         }

@@ -44,6 +44,8 @@ const TOO_LITTLE: &str = "scenario";
 struct Run {
     shape: Shape,
     workload: Workload,
+    /// When the planned faults and the pauses begin.
+    calm_until: Duration,
     expected: Expected,
     endpoints: Vec<String>,
     records: Records,
@@ -103,20 +105,26 @@ pub(super) fn shape(mut shape: Shape, dice: &mut Dice) -> Shape {
 }
 
 /// Runs the scenario. About one plan in 300 keeps the pipeline from producing output until the faults are over. If
-/// that is the only finding, the seed runs once more with another plan, and must then pass every check.
+/// that is the only finding, the seed runs with another plan. The third begins later, for a pipeline that starts
+/// late or is paused often, and must pass every check.
 pub(super) fn run(seed: u64) -> Vec<Violation> {
-    let violations = run_plan(seed, seed);
-    if matches!(violations[..], [Violation { check: TOO_LITTLE, .. }]) { run_plan(seed, !seed) } else { violations }
+    for plan_seed in [seed, !seed] {
+        let violations = run_plan(seed, plan_seed, CALM_UNTIL);
+        if !matches!(violations[..], [Violation { check: TOO_LITTLE, .. }]) {
+            return violations;
+        }
+    }
+    run_plan(seed, !seed, 2 * CALM_UNTIL)
 }
 
-fn run_plan(seed: u64, plan_seed: u64) -> Vec<Violation> {
+fn run_plan(seed: u64, plan_seed: u64, calm_until: Duration) -> Vec<Violation> {
     let (mut shape, workload) = (Kind::Pipelines.shape(seed), Workload::draw(seed));
     if workload.memo_bytes > 1_000 {
         // Outboxes scale with the limit. With three events each, the input would outlast the run.
         shape.memory.bytes = shape.memory.bytes.map(|bytes| bytes * 4);
     }
     crate::event!("pipelines", "{shape:?} {workload:?}");
-    let plan = draw_plan(plan_seed, &shape);
+    let plan = draw_plan(plan_seed, &shape, calm_until);
     let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);
     let records = Records {
         kind: Kind::Pipelines,
@@ -128,7 +136,7 @@ fn run_plan(seed: u64, plan_seed: u64) -> Vec<Violation> {
     let endpoints = shape.names().iter().map(|name| shape::address(&simulation, name)).collect();
     let (expected, folders, seen) = (workload.expected(), Folders::new(seed), RefCell::default());
     let (copies, stores) = (Folders::new(!seed), MemoryStores::default());
-    let run = Rc::new(Run { shape, workload, expected, endpoints, records, folders, copies, stores, seen });
+    let run = Rc::new(Run { shape, workload, calm_until, expected, endpoints, records, folders, copies, stores, seen });
     add_peers(&mut simulation, &run);
     add_clients(&mut simulation, &run);
     let saboteur = Rc::new(Saboteur::new(run.clone()));
@@ -139,11 +147,11 @@ fn run_plan(seed: u64, plan_seed: u64) -> Vec<Violation> {
     violations
 }
 
-pub(super) fn draw_plan(seed: u64, shape: &Shape) -> Plan {
+pub(super) fn draw_plan(seed: u64, shape: &Shape, calm_until: Duration) -> Plan {
     let mut dice = Dice::new(seed, "kinds");
     let profile = Profile {
         nodes: shape.peers,
-        calm_until: CALM_UNTIL,
+        calm_until,
         quiet_from: QUIET_FROM,
         pause_max: Duration::from_millis(1_300),
         fault_max: Duration::from_millis(1_300),

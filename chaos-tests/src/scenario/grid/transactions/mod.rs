@@ -7,7 +7,7 @@
 mod scans;
 
 use super::clients::{check_error, connect, count_answer, decode_list, is_unknown};
-use super::pipelines::{QUIET_FROM, draw_plan};
+use super::pipelines::{CALM_UNTIL, QUIET_FROM, draw_plan};
 use super::shape::{self, COPIES};
 use super::variants::Kind;
 use super::{FAR_MS, GridInsight, Records, movement, peer};
@@ -21,7 +21,7 @@ use futures::future::{self, join_all, try_join_all};
 use futures::{FutureExt, TryStreamExt};
 use keystead::GridBuilder;
 use keystead::client::{BatchOutcome, Client};
-use keystead::clock::sleep;
+use keystead::clock::{sleep, timeout};
 use keystead::compute::{TaskContext, TaskError};
 use keystead::error::{Code, Error, Result};
 use keystead::types::{KeyCodec, StoredValue, Value, ValueCodec};
@@ -39,6 +39,8 @@ const WORKERS: usize = 3;
 /// Every run commits at least this many transactions.
 const FEWEST: usize = 100;
 const SETTLES_WITHIN: Duration = Duration::from_secs(30);
+/// How long a real client takes to notice a dead connection.
+const FAILED_PING: Duration = Duration::from_secs(4);
 const AT_MOST: Duration = Duration::from_secs(120);
 
 type Reads = Vec<(usize, Vec<u64>)>;
@@ -78,7 +80,7 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     crate::event!("transactions", "{shape:?}");
     #[cfg(feature = "faults")]
     keystead_base::planted::repeat_steps(seed.is_multiple_of(2));
-    let plan = draw_plan(seed, &shape);
+    let plan = draw_plan(seed, &shape, CALM_UNTIL);
     let far = |planned: &Planned| matches!(planned.fault, Fault::Jump(_, ms) if ms.unsigned_abs() > FAR_MS);
     let (far_jump, witnessed) = (plan.faults.iter().any(far), Witnessed::new(COPIES));
     let records = Records { kind: Kind::Pipelines, far_jump, witnessed, ..Records::default() };
@@ -220,7 +222,11 @@ async fn read_all(client: &Client, lists: &[usize]) -> Result<Reads> {
 }
 
 async fn read_snapshot(client: &Client) -> Result<Reads> {
-    let entries: Vec<_> = client.scan_snapshot(&MAPS, "").await?.try_collect().await?;
+    let reading = client.scan_snapshot(&MAPS, "").await?.try_collect();
+    // Simulated clients send no pings. All workers can share one snapshot, and would wait 40 s if its peer lost power.
+    let limit = QUIET_FROM.checked_sub(trace::now()).map_or(AT_MOST, |faulty| faulty + FAILED_PING);
+    let silent = |_| Error::new(Code::PeerUnreachable, "a scan that began during the faults has not ended");
+    let entries: Vec<_> = timeout(limit, reading).await.map_err(silent)??;
     tally::operations("snapshots checked", 1);
     let find = |(map, key): (&str, String)| entries.iter().find(|it| it.0 == map && it.1 == key).map(|it| it.2.clone());
     Ok((0..ALL_LISTS).map(|list| (list, marks(find(place(list))))).collect())

@@ -1,4 +1,4 @@
-"""The build step that generates `keystead._pb` from the grid's .proto files.
+"""The build step that generates `keystead._pb` from the grid's .proto files, and runs `blocking_build.py`.
 
 The module is not committed, so it cannot differ from them. It uses a descriptor pool of its own instead of protoc's
 Python output, which would collide with code that a program generates from the same files, and which would need a
@@ -6,6 +6,7 @@ protobuf runtime at least as new as the protoc of the build.
 """
 
 import re
+import runpy
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,8 @@ FILES = [
     "tables",
     "transactions",
     "snapshots",
+    "access",
+    "partitioning",
 ]
 
 # RpcStatus and RpcDetail are the parts of google.rpc.Status and google.protobuf.Any that carry an error.
@@ -67,10 +70,11 @@ def generate(protos: Path, package: Path) -> None:
         (package / "_pb.pyi").write_bytes((work / "all_pb2.pyi").read_bytes())
 
 
-class ProtobufHook(BuildHookInterface):
+class GeneratingHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         root = Path(self.root)
         protos, package = root / "../../grid-proto/proto/keystead/v1", root / "src/keystead"
+        runpy.run_path(str(root / "blocking_build.py"), run_name="__main__")
         if protos.is_dir():
             generate(protos, package)
         elif not (root / "PKG-INFO").exists():  # A source distribution has the generated files.

@@ -1,5 +1,7 @@
 """Fixtures: one grid of three peers that most tests share. The binary is named by the variable KEYSTEAD."""
 
+import asyncio
+import inspect
 import os
 import uuid
 from collections.abc import Iterator
@@ -14,6 +16,23 @@ def pytest_configure() -> None:
     # The developer's own endpoint and credentials must not reach the tests.
     for variable in [variable for variable in os.environ if variable.startswith("KEYSTEAD_")]:
         del os.environ[variable]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    """Runs an `async def` test, which also fails if the loop reports an error."""
+    if not inspect.iscoroutinefunction(test := pyfuncitem.obj):
+        return None
+    reported = []
+
+    async def run() -> None:
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context))
+        arguments = {name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters}
+        await asyncio.wait_for(test(**arguments), 2 * TIMEOUT)
+
+    asyncio.run(run())
+    assert reported == []
+    return True
 
 
 @pytest.fixture(scope="session")

@@ -1,14 +1,19 @@
 """Real peers as child processes, and a proxy that loses replies."""
 
+import asyncio
 import os
 import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
+
+import keystead
+from keystead import aio
+from keystead._failure import lost
 
 T = TypeVar("T")
 
@@ -24,6 +29,30 @@ def eventually(probe: Callable[[], T]) -> T:
         assert time.monotonic() < until, "the condition never held"
         time.sleep(0.02)
     return result
+
+
+async def soon(probe: Callable[[], object]) -> None:
+    """As `eventually`, while the event loop runs."""
+    await asyncio.to_thread(eventually, probe)
+
+
+def connect_aio(endpoints: str, **options: object) -> Awaitable[aio.Client]:
+    return aio.connect(endpoints, timeout=TIMEOUT, **options)
+
+
+def lose_reply(grid: keystead.Client, method: str, when: Callable[[object], bool] = lambda _: True) -> None:
+    """Discards one reply of a method. Unlike `Proxy`, it lets the calls before it through."""
+    channels = grid._transport.channels
+    send = channels.call
+
+    def call(address: str, called: str, *rest: object) -> object:
+        reply = send(address, called, *rest)
+        if called == method and when(reply):
+            del channels.call
+            raise lost("the reply was lost", address)
+        return reply
+
+    channels.call = call
 
 
 def free_addresses(count: int) -> list[str]:

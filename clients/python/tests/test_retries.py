@@ -209,3 +209,15 @@ def test_a_request_that_is_shed_with_all_its_time_is_not_retried(proxied: Client
         with pytest.raises(keystead.UnavailableError, match="KS3007"):
             proxied.with_timeout(50)._transport.retry(attempt, changes=True)
     assert is_long == [False, True, True]
+
+
+def test_closing_leaves_a_write_in_flight_in_doubt(grid: Client, proxied: Client, proxy: Proxy, name: str) -> None:
+    counters = proxied.create_map(name, TEXT, INT)
+    counters.increment("a")
+    proxy.is_muted = True
+    with ThreadPoolExecutor() as pool:
+        writing = pool.submit(counters.increment, "a")
+        eventually(lambda: grid.map(name)["a"] == 2)
+        proxied.close()
+    assert isinstance(writing.exception(), keystead.InvalidRequestError)
+    assert isinstance(writing.exception(), keystead.OutcomeUnknownError)

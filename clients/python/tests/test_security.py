@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from peers import TIMEOUT, Peers, Proxy, eventually, run
+from peers import TIMEOUT, Peers, Proxy, connect_aio, eventually, lose_reply, run
 
 import keystead
 from keystead import INT, TEXT, Tls
@@ -169,3 +169,52 @@ def test_wrong_settings_are_refused_without_quoting_secrets(peers: Peers, tmp_pa
         with pytest.raises(keystead.InvalidRequestError, match=text) as refused:
             connect(peers, **options)
         assert "secret" not in repr(refused.value).replace(str(tmp_path), "")
+
+
+async def test_users_grants_and_tokens_are_managed(secured: Peers, tls: Tls, name: str) -> None:
+    async with connect_aio(secured.addresses[0], tls=tls, user="admin", password=PASSWORD, discover=False) as grid:
+        users = grid.users
+        created = await users.create(name, "read:map:a")
+        assert (created.grants, created.has_password) == (("read:map:a",), False) and created in await users.list()
+        await users.grant(name, ["write:map:b*"])
+        assert (await users.revoke(name, "read:map:a")).grants == ("write:map:b*",)
+        assert (await users.set_password(name, PASSWORD)).has_password
+        new = await users.create_token(name, name="till", expires_in=3600)
+        assert new.token.expires_ms == new.token.created_ms + 3_600_000 and new.secret not in repr(new)
+        async with connect_aio(secured.addresses[0], tls=tls, token=new.secret, discover=False) as own:
+            me = await own.users.whoami()
+            assert (me.user, me.method, me.token_id) == (name, "token", new.token.id)
+            with pytest.raises(keystead.DeniedError):
+                await own.users.grant(name, "admin")
+            assert await users.tokens(name) == [new.token] and new.token.revoked_ms is None
+            assert (await users.revoke_token(new.token.id)).revoked_ms
+            with pytest.raises(keystead.AuthenticationError):
+                await own.users.whoami()
+        assert (await users.delete(name)).name == name
+        with pytest.raises(keystead.NotFoundError):
+            await users.delete(name)
+
+
+def test_a_change_of_users_is_not_sent_twice(secured: Peers, tls: Tls, name: str) -> None:
+    with keystead.connect(
+        secured.addresses[0], tls=tls, user="admin", password=PASSWORD, timeout=TIMEOUT, discover=False
+    ) as grid:
+        for method, change in [("CreateUser", grid.users.create), ("CreateToken", grid.users.create_token)]:
+            lose_reply(grid, f"Access/{method}")
+            with pytest.raises(keystead.OutcomeUnknownError):
+                change(name)
+        assert len(grid.users.tokens(name)) == 1
+        lose_reply(grid, "Cluster/Time")  # The probe before a change.
+        assert grid.users.delete(name).name == name
+
+
+def test_new_secrets_stay_on_loopback_without_tls(grid: keystead.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("keystead.client.is_loopback", lambda _: False)
+    users = grid.users
+    for call in (
+        lambda: users.create("a", password=PASSWORD),
+        lambda: users.set_password("a", PASSWORD),
+        lambda: users.create_token("a"),
+    ):
+        with pytest.raises(keystead.DeniedError, match="plaintext"):
+            call()

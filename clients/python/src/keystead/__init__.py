@@ -2,7 +2,10 @@
 
 import pkgutil
 
+from keystead import reports
+from keystead.backups import Backups
 from keystead.client import Client, connect
+from keystead.cluster import Cluster
 from keystead.encoding import BYTES, INT, JSON, MSGPACK, TEXT, Codec
 from keystead.errors import (
     AuthenticationError,
@@ -21,11 +24,13 @@ from keystead.errors import (
 from keystead.maps import ABSENT, PRESENT, Condition, Entry, HasRevision, HasValue, Map
 from keystead.pipelines import Pipeline, PipelineInfo, Stage, State
 from keystead.pusher import Pusher
+from keystead.savepoints import Savepoints
 from keystead.security import Tls
 from keystead.sql import Column, Row, SqlResult, SqlSession
 from keystead.subscriptions import Output, Subscription
 from keystead.tables import Table, TableChange, TableChanges
 from keystead.transactions import Transaction
+from keystead.users import Users
 from keystead.watches import Change, Watch
 
 # Without this, the package would hide the modules `keystead.v1.*` that protoc generates elsewhere on the path.
@@ -40,8 +45,10 @@ __all__ = [
     "PRESENT",
     "TEXT",
     "AuthenticationError",
+    "Backups",
     "Change",
     "Client",
+    "Cluster",
     "Codec",
     "Column",
     "Condition",
@@ -63,6 +70,7 @@ __all__ = [
     "PipelineInfo",
     "Pusher",
     "Row",
+    "Savepoints",
     "SqlResult",
     "SqlSession",
     "Stage",
@@ -75,6 +83,8 @@ __all__ = [
     "Tls",
     "Transaction",
     "UnavailableError",
+    "Users",
     "Watch",
     "connect",
+    "reports",
 ]

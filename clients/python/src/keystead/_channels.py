@@ -1,4 +1,4 @@
-"""The gRPC channels to the peers, and single attempts of calls on them."""
+"""Single attempts of blocking calls."""
 
 from __future__ import annotations
 
@@ -6,70 +6,19 @@ import os
 import queue
 import threading
 from contextlib import suppress
-from typing import Generic, TypeVar
+from typing import Generic
 
 import grpc
 from google.protobuf.message import Message
 
+from keystead._dialing import OPTIONS, READ_AHEAD, Dialer, Metadata, Reply, serialize
 from keystead._failure import AttemptError, from_call
-from keystead.errors import InvalidRequestError
-
-Reply = TypeVar("Reply", bound=Message)
-Metadata = tuple[tuple[str, str], ...]
-
-MAX_REPLY_BYTES = 64 << 20
-READ_AHEAD = 2
-"""The messages of a stream that are held for the caller. Beyond them, flow control slows the peer down."""
-
-_OPTIONS = [
-    ("grpc.max_receive_message_length", MAX_REPLY_BYTES),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    # Despite its name, this is the timeout of a connection attempt.
-    ("grpc.min_reconnect_backoff_ms", 5000),
-    # Only pings can tell an idle SQL result from a lost peer.
-    ("grpc.keepalive_time_ms", 5000),
-    ("grpc.keepalive_timeout_ms", 10_000),
-    ("grpc.http2.ping_timeout_ms", 10_000),
-    ("grpc.http2.max_pings_without_data", 0),
-    # Stops reconnecting to peers that have left the grid.
-    ("grpc.client_idle_timeout_ms", 300_000),
-    # A proxy from the environment would carry plaintext credentials off loopback.
-    ("grpc.enable_http_proxy", 0),
-    ("grpc.service_config_disable_resolution", 1),
-    ("grpc.use_local_subchannel_pool", 1),
-]
 
 
-class Channels:
-    """One channel for each peer, opened on first use."""
-
-    def __init__(self, credentials: grpc.ChannelCredentials | None, authorization: str | None) -> None:
-        self._credentials = credentials
-        self._metadata: Metadata = (("keystead-error-details", "status"),)
-        if authorization is not None:
-            self._metadata += (("authorization", authorization),)
-        self._process = os.getpid()
-        self._lock = threading.Lock()
-        self._channels: dict[str, grpc.Channel] = {}
-        self._closed = False
-
-    def bind(self, grid: str) -> None:
-        """Makes peers of other grids refuse this client's calls."""
-        self._metadata += (("keystead-grid", grid),)
-
-    def check_usable(self) -> None:
-        """Call this before taking any lock: a forked child may have inherited it while it was held."""
-        if os.getpid() != self._process:
-            # The child would also reuse its parent's session numbers, and so lose writes.
-            remedy = "connect in the child, and start it with multiprocessing's method spawn or forkserver"
-            raise InvalidRequestError("KS1001", "the client was created before this process was forked", remedy)
-        if self._closed:
-            raise InvalidRequestError("KS1001", "the client is closed", "connect again")
-
+class Channels(Dialer[grpc.Channel]):
     def call(self, address: str, method: str, request: Message, reply: type[Reply], seconds: float) -> Reply:
         try:
-            send = self._channel(address).unary_unary(f"/keystead.v1.{method}", _serialize, reply.FromString)
+            send = self._channel(address).unary_unary(f"/keystead.v1.{method}", serialize, reply.FromString)
             return send(request, timeout=seconds, metadata=self._metadata)
         except grpc.RpcError as error:
             raise from_call(error, address, tls=self._credentials is not None) from None
@@ -81,35 +30,20 @@ class Channels:
         self, address: str, method: str, request: Message, reply: type[Reply], metadata: Metadata = ()
     ) -> Stream[Reply]:
         try:
-            send = self._channel(address).unary_stream(f"/keystead.v1.{method}", _serialize, reply.FromString)
+            send = self._channel(address).unary_stream(f"/keystead.v1.{method}", serialize, reply.FromString)
             return Stream(send(request, metadata=self._metadata + metadata), address, tls=self._credentials is not None)
         except ValueError:
             self.check_usable()
             raise
 
     def close(self) -> None:
-        if os.getpid() != self._process:
-            return
-        with self._lock:
-            self._closed = True
-            channels, self._channels = self._channels, {}
-        for channel in channels.values():
+        for channel in self._take_all():
             channel.close()
 
-    def _channel(self, address: str) -> grpc.Channel:
-        with self._lock:
-            self.check_usable()
-            if address not in self._channels:
-                target = f"dns:///{address}"
-                if self._credentials is None:
-                    self._channels[address] = grpc.insecure_channel(target, _OPTIONS)
-                else:
-                    self._channels[address] = grpc.secure_channel(target, self._credentials, _OPTIONS)
-            return self._channels[address]
-
-
-def _serialize(message: Message) -> bytes:
-    return message.SerializeToString()
+    def _dial(self, target: str) -> grpc.Channel:
+        if self._credentials is None:
+            return grpc.insecure_channel(target, OPTIONS)
+        return grpc.secure_channel(target, self._credentials, OPTIONS)
 
 
 class Stream(Generic[Reply]):

@@ -11,6 +11,7 @@ from keystead import _pb as pb
 from keystead.errors import (
     AuthenticationError,
     DeniedError,
+    InvalidRequestError,
     KeysteadError,
     OutcomeUnknownError,
     UnavailableError,
@@ -67,6 +68,14 @@ class AttemptError(Exception):
         return not self.retry and self.error.code not in _NO_VERDICT and not isinstance(self.error, DeniedError)
 
 
+class ClosedInDoubtError(InvalidRequestError, OutcomeUnknownError):
+    """The client was closed while a write was in flight."""
+
+    @classmethod
+    def of(cls, closed: InvalidRequestError) -> ClosedInDoubtError:
+        return cls(closed.code, closed.cause, unknown_outcome(closed).remedy)
+
+
 def unknown_outcome(error: KeysteadError) -> OutcomeUnknownError:
     """The error of a write that ended with `error` while an attempt was in doubt."""
     remedy = "the write may have been applied: read the state before you repeat it"
@@ -96,7 +105,7 @@ def from_message(message: pb.Error) -> AttemptError:
 def from_call(call: grpc.RpcError, address: str, *, tls: bool) -> AttemptError:
     """The failure of a call to `address`."""
     status, text = call.code(), call.details() or call.code().name
-    trailers = dict(call.trailing_metadata() or ())  # type: ignore[arg-type, var-annotated]
+    trailers = dict(iter(call.trailing_metadata() or ()))  # type: ignore[arg-type, var-annotated]
     message = _decode(trailers.get("grpc-status-details-bin", b""))
     if message is None and (code := trailers.get("keystead-code")):
         # A refused connection has a code but no details.

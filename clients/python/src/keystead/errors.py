@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from keystead.maps import Entry
+    from keystead._records import Entry
 
 
 class KeysteadError(Exception):

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import Any, TypeVar, overload
 
 from keystead import _pb as pb
 from keystead._routes import slot_of
-from keystead._transport import Transport
+from keystead.aio import _runtime
+from keystead.aio._transport import Transport
+from keystead.aio.maps import Map, ttl_ms
 from keystead.encoding import INT, decode_value, encode_key
 from keystead.errors import ConflictError, InvalidRequestError
-from keystead.maps import Map, ttl_ms
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -35,15 +36,15 @@ class Transaction:
         self._written: dict[_Place, pb.TransactionItem] = {}
 
     @overload
-    def get(self, of: Map[K, V], key: K) -> V | None: ...
+    async def get(self, of: Map[K, V], key: K) -> V | None: ...
     @overload
-    def get(self, of: Map[K, V], key: K, default: D) -> V | D: ...
-    def get(self, of: Map[K, V], key: K, default: D | None = None) -> V | D | None:
+    async def get(self, of: Map[K, V], key: K, default: D) -> V | D: ...
+    async def get(self, of: Map[K, V], key: K, default: D | None = None) -> V | D | None:
         """The key's value, or `default` if it has none. It sees this run's writes, and stays the same otherwise."""
         place = _place(of, key)
         written = self._written.get(place)
         if written is None:
-            stored = self._stored(of, place)
+            stored = await self._stored(of, place)
             return default if stored is None else decode_value(of._values, stored.value)
         if written.WhichOneof("action") == "increment":
             remedy = "read it before the increment, or use get and put"
@@ -68,15 +69,16 @@ class Transaction:
         INT.encode(earlier.increment + delta)  # Checks the type and the range.
         self._written[place] = pb.TransactionItem(increment=earlier.increment + delta)
 
-    def _stored(self, of: Map[K, V], place: _Place) -> pb.StoredValue | None:
+    async def _stored(self, of: Map[K, V], place: _Place) -> pb.StoredValue | None:
         if place not in self._read:
             options = pb.RequestOptions(read=pb.READ_LEVEL_LINEARIZABLE)
             request = pb.GetRequest(options=options, map=of.name, key=place[1])
-            reply = self._transport.call("Kv/Get", request, pb.GetReply, slot=of._route(place[1]))
-            self._read[place] = reply.entry if reply.HasField("entry") else None
+            reply = await self._transport.call("Kv/Get", request, pb.GetReply, slot=of._route(place[1]))
+            # Of concurrent reads, the commit must check the one whose value was returned first.
+            self._read.setdefault(place, reply.entry if reply.HasField("entry") else None)
         return self._read[place]
 
-    def _commit(self) -> bool:
+    async def _commit(self) -> bool:
         """Returns False if an entry that was read has changed."""
         if not self._written and len(self._read) <= 1:
             return True
@@ -89,9 +91,9 @@ class Transaction:
                 item.condition.CopyFrom(pb.Condition(revision=seen.revision) if seen else pb.Condition(absent=True))
         slot = slot_of(request.items[0].key)
         if self._written:
-            reply = self._transport.write("Transactions/Commit", request, pb.CommitReply, slot)
+            reply = await self._transport.write("Transactions/Commit", request, pb.CommitReply, slot)
         else:
-            reply = self._transport.call("Transactions/Commit", request, pb.CommitReply, slot=slot)
+            reply = await self._transport.call("Transactions/Commit", request, pb.CommitReply, slot=slot)
         return not reply.HasField("failed_item")
 
 
@@ -99,22 +101,22 @@ def _place(of: Map[K, Any], key: K) -> _Place:
     return of.name, encode_key(of._keys, key)
 
 
-def run(transport: Transport, function: Callable[[Transaction], T]) -> T:
+async def run(transport: Transport, function: Callable[[Transaction], Awaitable[T]]) -> T:
     deadline = transport.deadline()
     for number in range(MAX_RUNS):
         transaction = Transaction(transport)
         try:
-            result = function(transaction)
+            result = await function(transaction)
         except Exception:
             # The error may stem from reads of different moments.
             transaction._written.clear()
-            if transaction._commit():
+            if await transaction._commit():
                 raise
         else:
-            if transaction._commit():
+            if await transaction._commit():
                 return result
         if time.monotonic() >= deadline:
             break
-        time.sleep(random.uniform(0, min(0.001 * 2 ** min(number, 16), LONGEST_PAUSE_SECONDS)))
+        await _runtime.sleep(random.uniform(0, min(0.001 * 2 ** min(number, 16), LONGEST_PAUSE_SECONDS)))
     cause = "the transaction conflicted with other writes every time; nothing was written"
     raise ConflictError("KS2005", cause, "try again, or let the grid do the update: use increments, or a task")

@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import math
 import random
 import threading
 import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 from google.protobuf.message import Message
 
 from keystead import _pb as pb
-from keystead._channels import Channels, Reply
-from keystead._failure import DEADLINE_EXCEEDED, SESSION_ENDED, UNREACHABLE, AttemptError, unknown_outcome
+from keystead._dialing import Reply
+from keystead._failure import (
+    DEADLINE_EXCEEDED,
+    SESSION_ENDED,
+    UNREACHABLE,
+    AttemptError,
+    ClosedInDoubtError,
+    unknown_outcome,
+)
 from keystead._routes import Routes
-from keystead._sessions import GridClock, Sessions
+from keystead._sessions import GridClock, Sessions, Stamps
+from keystead.aio import _runtime
+from keystead.aio._channels import Channels
 from keystead.errors import InvalidRequestError, KeysteadError, OutcomeUnknownError
 
 T = TypeVar("T")
@@ -31,11 +40,17 @@ MAX_ATTEMPT_SECONDS = 48.0
 PATIENT_SECONDS = 10.0
 GRACE_SECONDS = 0.5
 """How much longer than the peer the client waits, because the peer's own error says more than a timeout."""
+SUSPECT_SECONDS = 0.2
+"""An attempt that is cancelled after this long counts against its peer."""
 MIN_BACKOFF_SECONDS = 0.01
 MAX_BACKOFF_SECONDS = 0.3
 REFRESH_SECONDS = 0.25
 """The least time between two requests for the placement."""
 PARALLEL_REQUESTS = 8
+MAX_CALLS = 512
+"""An event loop's calls in flight. By default a peer allows a connection 1,024, including streams."""
+MAX_WRITES = 256
+"""An event loop's stamped calls in flight. A stamp can name this many gaps between them."""
 MAX_TIMEOUT_SECONDS = 86_400
 
 
@@ -61,11 +76,13 @@ class Transport:
         self.timeout = check_timeout(timeout)
         self._clock = GridClock()
         self._sessions = Sessions()
+        self._calls = _runtime.Gate(MAX_CALLS)
+        self._writes = _runtime.Gate(MAX_WRITES)
         self._refresh = _RateLimit()
         self._patient_until: dict[str, float] = {}
 
-    def connect(self) -> None:
-        placement = self.call("Cluster/Placement", pb.PlacementRequest(), pb.PlacementReply)
+    async def connect(self) -> None:
+        placement = await self.call("Cluster/Placement", pb.PlacementRequest(), pb.PlacementReply)
         self.channels.bind(placement.grid)
         self.routes.update(placement)
 
@@ -77,13 +94,17 @@ class Transport:
     def deadline(self) -> float:
         return time.monotonic() + self.timeout
 
-    def stamps(self, count: int, deadline: float) -> AbstractContextManager[list[pb.SessionStamp]]:
+    @asynccontextmanager
+    async def stamps(self, count: int, deadline: float) -> AsyncIterator[Stamps]:
         self.channels.check_usable()
-        if self._clock.is_stale():
-            self._clock.observe(self.call("Cluster/Time", pb.TimeRequest(), pb.TimeReply, deadline=deadline).time)
-        return self._sessions.stamps(count, self._clock.now())
+        async with self._writes.enter(deadline):
+            if self._clock.is_stale():
+                reply = await self.call("Cluster/Time", pb.TimeRequest(), pb.TimeReply, deadline=deadline)
+                self._clock.observe(reply.time)
+            with self._sessions.stamps(count, self._clock.now()) as stamps:
+                yield stamps
 
-    def call(
+    async def call(
         self,
         method: str,
         request: Message,
@@ -92,61 +113,81 @@ class Transport:
         slot: int | None = None,
         changes: bool = False,
         deadline: float | None = None,
+        stamp: Callable[[], pb.SessionStamp] | None = None,
     ) -> Reply:
         """Sends a request that is safe to repeat until it is answered. `changes`: it is not a read."""
 
-        def attempt(address: str, seconds: float) -> Reply:
+        async def attempt(address: str, seconds: float) -> Reply:
+            if stamp is not None:
+                request.options.stamp.CopyFrom(stamp())  # type: ignore[attr-defined]
             limited = getattr(request, "options", None)
             limited = limited if isinstance(limited, pb.RequestOptions) else request
             if hasattr(limited, "deadline_ms"):
                 limited.deadline_ms = milliseconds(seconds)
-            answer = self.channels.call(address, method, request, reply, seconds + GRACE_SECONDS)
+            answer = await self.channels.call(address, method, request, reply, seconds + GRACE_SECONDS)
             if served := getattr(answer, "served", None):
                 self._clock.observe(served.time)
                 if slot is not None and served.hops:
-                    self._refresh_routes(address)
+                    await self._refresh_routes(address)
             return answer
 
-        return self.retry(attempt, slot=slot, changes=changes, deadline=deadline)
+        self.channels.check_usable()
+        deadline = self.deadline() if deadline is None else deadline
+        async with self._calls.enter(deadline):
+            return await self.retry(attempt, slot=slot, changes=changes, deadline=deadline)
 
-    def write(self, method: str, request: Message, reply: type[Reply], slot: int | None) -> Reply:
+    async def write(self, method: str, request: Message, reply: type[Reply], slot: int | None) -> Reply:
         """Sends a request under a session stamp, so that it is applied at most once."""
-        return self.write_all(method, [(request, slot)], reply)[0]
+        return (await self.write_all(method, [(request, slot)], reply))[0]
 
-    def write_all(self, method: str, requests: Sequence[tuple[Message, int | None]], reply: type[Reply]) -> list[Reply]:
+    async def write_all(
+        self, method: str, requests: Sequence[tuple[Message, int | None]], reply: type[Reply]
+    ) -> list[Reply]:
         """As `write`, concurrently, for requests that have no slot in common."""
         deadline = self.deadline()
-        with self.stamps(len(requests), deadline) as stamps:
-            for (request, _), stamp in zip(requests, stamps, strict=True):
-                request.options.stamp.CopyFrom(stamp)  # type: ignore[attr-defined]
-            return in_parallel(
-                lambda each: self.call(method, each[0], reply, slot=each[1], changes=True, deadline=deadline), requests
-            )
+        async with self.stamps(len(requests), deadline) as stamps:
 
-    def retry(
+            async def send(at: int) -> Reply:
+                request, slot = requests[at]
+                return await self.call(
+                    method, request, reply, slot=slot, changes=True, deadline=deadline, stamp=lambda: stamps(at)
+                )
+
+            return await in_parallel(send, range(len(requests)))
+
+    async def retry(
         self,
-        attempt: Callable[[str, float], T],
+        attempt: Callable[[str, float], Awaitable[T]],
         *,
         slot: int | None = None,
         changes: bool = False,
         deadline: float | None = None,
+        hint: str = "",
     ) -> T:
         """Calls `attempt(address, seconds)` until it succeeds, its error is final or the deadline has passed."""
         deadline = self.deadline() if deadline is None else deadline
         allowed, backoff = ATTEMPT_SECONDS, MIN_BACKOFF_SECONDS
-        hint = avoid = ""
+        avoid = ""
         in_doubt = False
         untrusted: set[str] = set()
         best: KeysteadError | None = None
         while True:
-            self.channels.check_usable()
+            try:
+                self.channels.check_usable()
+            except InvalidRequestError as error:
+                raise ClosedInDoubtError.of(error) if in_doubt else error from None
             address, started = self.routes.choose(slot, hint=hint, avoid=avoid), time.monotonic()
             is_patient = started < self._patient_until.get(address, 0.0)
             seconds = deadline - started if is_patient else min(allowed, deadline - started)
             try:
-                return attempt(address, max(seconds, MIN_BACKOFF_SECONDS))
+                return await attempt(address, max(seconds, MIN_BACKOFF_SECONDS))
             except AttemptError as error:
                 failure = error
+            except asyncio.CancelledError:
+                # Otherwise callers who allow less than an attempt's time would never leave a frozen peer.
+                if time.monotonic() - started >= SUSPECT_SECONDS:
+                    self.routes.mark_failed(address)
+                raise
             in_doubt |= changes and failure.in_doubt
             if failure.is_shed:
                 self._patient_until[address] = time.monotonic() + PATIENT_SECONDS
@@ -168,17 +209,19 @@ class Transport:
             if time.monotonic() + pause >= deadline or untrusted.issuperset(self.routes.peers):
                 raise unknown_outcome(best) if in_doubt else best
             hint, avoid = (failure.leader, address) if failure.move else (address, "")
-            time.sleep(pause)
+            await _runtime.sleep(pause)
             backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
             if failure.move and slot is not None:
-                self._refresh_routes(self.routes.choose(avoid=address))
+                await self._refresh_routes(self.routes.choose(avoid=address))
 
-    def _refresh_routes(self, address: str) -> None:
+    async def _refresh_routes(self, address: str) -> None:
         if self._refresh.is_due():
             # Stale routes only cost a hop.
             with suppress(AttemptError, InvalidRequestError):
                 request = pb.PlacementRequest()
-                placement = self.channels.call(address, "Cluster/Placement", request, pb.PlacementReply, GRACE_SECONDS)
+                placement = await self.channels.call(
+                    address, "Cluster/Placement", request, pb.PlacementReply, GRACE_SECONDS
+                )
                 self.routes.update(placement)
 
 
@@ -195,12 +238,11 @@ class _RateLimit:
             return due
 
 
-def in_parallel(function: Callable[[T], U], items: Sequence[T]) -> list[U]:
+async def in_parallel(function: Callable[[T], Awaitable[U]], items: Sequence[T]) -> list[U]:
     """Applies `function` to all items. Of several errors it raises the one that leaves the most in doubt."""
     if len(items) <= 1:
-        return [function(item) for item in items]
-    with ThreadPoolExecutor(PARALLEL_REQUESTS, "keystead-request") as pool:
-        futures = [pool.submit(function, item) for item in items]
+        return [await function(item) for item in items]
+    futures = await _runtime.run_all(function, items, PARALLEL_REQUESTS)
     errors = [error for future in futures if (error := future.exception())]
     if errors:
         raise max(errors, key=lambda error: (isinstance(error, OutcomeUnknownError), SESSION_ENDED in error.args))

@@ -6,9 +6,11 @@ import time
 from typing import Generic, TypeVar
 
 from keystead import _pb as pb
-from keystead._channels import Metadata, Stream
+from keystead._dialing import Metadata
 from keystead._failure import AttemptError, lost
-from keystead._transport import Transport
+from keystead.aio import _runtime
+from keystead.aio._channels import Stream
+from keystead.aio._transport import Transport
 
 Page = TypeVar("Page", pb.WatchMessage, pb.OutputPage)
 
@@ -18,7 +20,7 @@ RECONNECT_SECONDS = 0.05
 
 
 class ResumingStream(Generic[Page]):
-    """Opens the stream at once, so that a wrong request fails early and no later change is missed."""
+    """Call `open` at once, so that a wrong request fails early and no later change is missed."""
 
     def __init__(
         self,
@@ -37,9 +39,12 @@ class ResumingStream(Generic[Page]):
         self._stream: Stream[Page] | None = None
         self._pending: Page | None = None
         self._heard_at = 0.0
-        transport.retry(self._open)
+        self._reopening = _runtime.Shield()
 
-    def receive(self, until: float | None) -> Page | None:
+    async def open(self) -> None:
+        await self._transport.retry(self._open)
+
+    async def receive(self, until: float | None) -> Page | None:
         """The next message, or None at the time `until` or once the stream is closed."""
         while not self.closed:
             self._transport.channels.check_usable()
@@ -49,11 +54,11 @@ class ResumingStream(Generic[Page]):
                 self._heard_at = time.monotonic()
                 return page
             if (stream := self._stream) is None:
-                self._transport.retry(self._open)
+                await self._reopening.run(self.open)
                 continue
             silent_at = self._heard_at + SILENCE_SECONDS
             try:
-                self._pending = stream.receive(min(silent_at, until or silent_at) - time.monotonic())
+                self._pending = await stream.receive(min(silent_at, until or silent_at) - time.monotonic())
                 if self._pending is not None:
                     continue
             except TimeoutError:
@@ -66,23 +71,24 @@ class ResumingStream(Generic[Page]):
             stream.cancel()
             if not self.closed:
                 self._transport.routes.mark_failed(stream.address)
-                time.sleep(RECONNECT_SECONDS)
+                await _runtime.sleep(RECONNECT_SECONDS)
         return None
 
     def close(self) -> None:
         self.closed = True
+        self._reopening.cancel()
         if (stream := self._stream) is not None:
             stream.cancel()
 
     def __del__(self) -> None:
         self.close()
 
-    def _open(self, address: str, seconds: float) -> None:
+    async def _open(self, address: str, seconds: float) -> None:
         if self.closed:
             return
         stream = self._transport.channels.open(address, self._method, self._request, self._page, self._metadata)
         try:
-            if (page := stream.receive(seconds)) is None:
+            if (page := await stream.receive(seconds)) is None:
                 raise lost("the peer ended the stream", address)
         except TimeoutError:
             stream.cancel()

@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 import time
 from collections import Counter, deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import date, datetime, timezone
 from datetime import time as time_of_day
 from decimal import Decimal
-from typing import Any, Literal
+from typing import Any
 
 from keystead import _pb as pb
-from keystead._channels import Stream
 from keystead._failure import OUTCOME_UNKNOWN, UNREACHABLE, AttemptError, lost
-from keystead._transport import Transport
+from keystead._records import Column as Column
+from keystead._records import Row as Row
+from keystead._records import RowChange as RowChange
+from keystead.aio import _runtime
+from keystead.aio._channels import Stream
+from keystead.aio._opening import opens
+from keystead.aio._transport import Transport
 from keystead.encoding import JSON
 from keystead.errors import InvalidRequestError, OutcomeUnknownError
-
-RowChange = Literal["+I", "-U", "+U", "-D"]
 
 _CHANGES: dict[int, RowChange] = {
     pb.SQL_CHANGE_INSERT: "+I",
@@ -48,37 +51,8 @@ _CONVERSIONS: dict[str, Callable[[Any], object]] = {
 }
 
 
-@dataclass(frozen=True)
-class Column:
-    """A column of a result, with its SQL type, such as `DECIMAL(10, 2)`."""
-
-    name: str
-    type: str
-
-
-class Row(tuple[Any, ...]):
-    """A tuple whose values can also be read by column name.
-
-    Decimals, bytes, dates, times and timestamps have their Python types; a timestamp is a naive `datetime` in UTC.
-    Intervals, and values inside arrays, maps and rows, have their JSON form.
-
-    Attributes:
-        change: `+I` adds the row and `-D` removes it; `-U` and `+U` are a row's old and new version.
-    """
-
-    change: RowChange = "+I"
-    _positions: dict[str, int]
-
-    def __getitem__(self, index: Any) -> Any:
-        return super().__getitem__(self._positions[index] if isinstance(index, str) else index)
-
-    def as_dict(self) -> dict[str, Any]:
-        """The values by column name."""
-        return {name: self[position] for name, position in self._positions.items()}
-
-
 class SqlSession:
-    """Settings and temporary objects that last from one script to the next. Use it from one thread at a time.
+    """Settings and temporary objects that last from one script to the next. Use it from one coroutine at a time.
 
     The client holds them, so a session survives the loss of any peer.
     """
@@ -87,7 +61,8 @@ class SqlSession:
         self._transport = transport
         self._state = ""
 
-    def execute(self, script: str, *parameters: object) -> SqlResult:
+    @opens
+    async def execute(self, script: str, *parameters: object) -> SqlResult:
         """Runs statements up to the first error, and returns the result of the last.
 
         `parameters` are the values of `$1`, `$2` and so on. The client's timeout covers reaching a peer, not running
@@ -95,24 +70,24 @@ class SqlSession:
         """
         values = [_parameter(value) for value in parameters]
         request = pb.SqlRequest(script=script, parameters_json=values, session=self._state)
-        address = self._transport.retry(self._probe)
+        address = await self._transport.retry(self._probe)
         stream = self._transport.channels.open(address, "Sql/Execute", request, pb.SqlReply)
         try:
-            while (reply := _receive(self._transport, stream, None)) is not None:
+            while (reply := await _receive(self._transport, stream, None)) is not None:
                 if reply.start.HasField("session"):
                     self._state = reply.start.session
                 if reply.start.last:
-                    return SqlResult(self._transport, stream, reply.start)
+                    return await SqlResult(self._transport, stream, reply.start)._start()
             raise InvalidRequestError("KS1001", "the script has no statement", "pass one")
         except BaseException:
             stream.cancel()
             raise
 
-    def _probe(self, address: str, seconds: float) -> str:
+    async def _probe(self, address: str, seconds: float) -> str:
         """Sends an empty script, because a connection to a dead peer looks open until it is used."""
         stream = self._transport.channels.open(address, "Sql/Execute", pb.SqlRequest(), pb.SqlReply)
         try:
-            stream.receive(seconds)
+            await stream.receive(seconds)
         except TimeoutError:
             raise lost("no answer in time", address) from None
         finally:
@@ -123,7 +98,7 @@ class SqlSession:
 class SqlResult:
     """An iterator over the rows of a statement as they arrive. Closing it cancels the query, but not a job.
 
-    One thread reads it; any thread may close it, which ends the iteration.
+    One coroutine reads it; any coroutine may close it, which ends the iteration.
 
     Attributes:
         tag: The kind of statement, such as `CREATE TABLE`.
@@ -152,59 +127,75 @@ class SqlResult:
         self._positions = {column.name: position for position, column in enumerate(self.columns)}
         self._conversions = [_CONVERSIONS.get(column.type.replace("(", " ").split()[0]) for column in self.columns]
         self._rows: deque[pb.SqlRow] = deque()
-        if not self.columns:
-            self._fill(None)
+        self._has_lost_rows = False
 
-    def __enter__(self) -> SqlResult:
+    async def _start(self) -> SqlResult:
+        if not self.columns:
+            await self._fill(None)
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    async def __aenter__(self) -> SqlResult:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
     def __del__(self) -> None:
-        self.close()
+        self._stream.cancel()
 
-    def __iter__(self) -> SqlResult:
+    def __aiter__(self) -> SqlResult:
         return self
 
-    def __next__(self) -> Row:
-        if not self._fill(None):
-            raise StopIteration
+    async def __anext__(self) -> Row:
+        if not await self._fill(None):
+            raise StopAsyncIteration
         row = self._rows.popleft()
         return self._row(row.values_json, _CHANGES[row.change])
 
-    def poll(self, timeout: float | None = None) -> list[Row]:
+    async def poll(self, timeout: float | None = None) -> list[Row]:
         """The next batch of rows; empty at the end, or if none comes within `timeout` seconds."""
         try:
-            return [next(self) for _ in range(len(self._rows))] if self._fill(timeout) else []
+            return [await anext(self) for _ in range(len(self._rows))] if await self._fill(timeout) else []
         except TimeoutError:
             return []
 
-    def fetchall(self) -> list[Row]:
+    async def fetchall(self) -> list[Row]:
         """The rows that remain at the end, after retractions. They are all held in memory."""
         if not self.is_bounded:
             raise InvalidRequestError("KS1001", "the query's result never ends", "iterate over it, or add a LIMIT")
+        try:
+            return await self._collect()
+        except asyncio.CancelledError:
+            self._has_lost_rows = True
+            await self.close()
+            raise
+
+    async def _collect(self) -> list[Row]:
         if not self.is_updating:
-            return list(self)
+            return [row async for row in self]
         # A retraction may arrive before the row that it removes, so a count can be negative for a while.
         counts: Counter[str] = Counter()
-        while self._fill(None):
+        while await self._fill(None):
             row = self._rows.popleft()
             counts[row.values_json] += -1 if _CHANGES[row.change].startswith("-") else 1
             if counts[row.values_json] == 0:
                 del counts[row.values_json]
-        return [self._row(values, "+I") for values in counts.elements()]
+        return [self._row(values, "+I") async for values in _runtime.paced(counts.elements())]
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Cancels the query if it is still running."""
         self._closed = True
         self._stream.cancel()
 
-    def _fill(self, timeout: float | None) -> bool:
+    async def _fill(self, timeout: float | None) -> bool:
+        if self._has_lost_rows:
+            raise InvalidRequestError("KS1001", "fetchall was cancelled, and the query with it", "run the query again")
         until = None if timeout is None else time.monotonic() + timeout
         while not self._rows and not self.has_ended and not self._closed:
             try:
-                reply = _receive(self._transport, self._stream, None if until is None else until - time.monotonic())
+                reply = await _receive(
+                    self._transport, self._stream, None if until is None else until - time.monotonic()
+                )
                 if reply is None:
                     raise _script_lost(self._stream.address)
             except OutcomeUnknownError:
@@ -230,10 +221,10 @@ def _convert(conversion: Callable[[Any], object] | None, value: object) -> objec
         return value  # A year that Python cannot represent stays text.
 
 
-def _receive(transport: Transport, stream: Stream[pb.SqlReply], seconds: float | None) -> pb.SqlReply | None:
+async def _receive(transport: Transport, stream: Stream[pb.SqlReply], seconds: float | None) -> pb.SqlReply | None:
     transport.channels.check_usable()
     try:
-        return stream.receive(seconds)
+        return await stream.receive(seconds)
     except AttemptError as failure:
         is_lost = failure.error.code == UNREACHABLE and failure.in_doubt
         raise _script_lost(stream.address) if is_lost else failure.error from None

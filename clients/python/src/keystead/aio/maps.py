@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
-import enum
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from contextlib import aclosing
 from datetime import timedelta
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, TypeVar, overload
 
 from keystead import _pb as pb
-from keystead import _snapshots
+from keystead._records import ABSENT as ABSENT
+from keystead._records import PRESENT as PRESENT
+from keystead._records import Condition as Condition
+from keystead._records import Entry as Entry
+from keystead._records import HasRevision as HasRevision
+from keystead._records import HasValue as HasValue
+from keystead._records import Presence as Presence
 from keystead._routes import slot_of
-from keystead._transport import Transport, in_parallel, milliseconds
+from keystead.aio import _runtime, _snapshots
+from keystead.aio._opening import opens
+from keystead.aio._scans import Scan, flatten
+from keystead.aio._subscripts import Subscripts
+from keystead.aio._transport import Transport, in_parallel, milliseconds
+from keystead.aio.watches import Watch
 from keystead.encoding import INT, Codec, decode_key, decode_value, encode_key
 from keystead.errors import ConditionFailedError, InvalidRequestError
-from keystead.watches import Watch
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -24,44 +33,6 @@ MAX_GROUP_ENTRIES = 1024
 MAX_GROUP_BYTES = 512 << 10
 """With MAX_GROUP_ENTRIES, the size at which a request of `put_many` or `get_many` is full."""
 MAX_TTL_SECONDS = 10**12
-
-
-class Presence(enum.Enum):
-    """The conditions `ABSENT` and `PRESENT`."""
-
-    ABSENT = "absent"
-    PRESENT = "present"
-
-
-ABSENT = Presence.ABSENT
-PRESENT = Presence.PRESENT
-
-
-@dataclass(frozen=True)
-class HasValue(Generic[V]):
-    """The condition that an entry has exactly the bytes that this value is encoded to."""
-
-    value: V
-
-
-@dataclass(frozen=True)
-class HasRevision:
-    """The condition that an entry has not been written since this revision."""
-
-    revision: int
-
-
-Condition = Presence | HasValue[V] | HasRevision
-
-
-@dataclass(frozen=True)
-class Entry(Generic[K, V]):
-    """An entry of a map. `expires_ms` is in Unix milliseconds, and None if it never expires."""
-
-    key: K
-    value: V
-    revision: int
-    expires_ms: int | None
 
 
 def ttl_ms(ttl: float | timedelta | None) -> int | None:
@@ -77,8 +48,8 @@ def ttl_ms(ttl: float | timedelta | None) -> int | None:
     return milliseconds(seconds)
 
 
-class Map(Generic[K, V]):
-    """A map of the grid, from `Client.map` or `Client.create_map`. Threads may share it.
+class Map(Subscripts[K, V]):
+    """A map of the grid, from `Client.map` or `Client.create_map`. Coroutines may share it.
 
     Reads are linearizable, and a write returns once a majority of its replicas has it on disk. A `ttl` is in seconds:
     None stands for the map's default, and `math.inf` for no expiry.
@@ -92,109 +63,102 @@ class Map(Generic[K, V]):
         self._values = values
 
     def __repr__(self) -> str:
-        return f"<keystead.Map {self.name!r}: {self._keys.name} to {self._values.name}>"
+        return f"<keystead.aio.Map {self.name!r}: {self._keys.name} to {self._values.name}>"
 
-    def __getitem__(self, key: K) -> V:
-        if (entry := self.entry(key)) is None:
-            raise KeyError(key)
-        return entry.value
+    def __aiter__(self) -> Scan[K]:
+        return flatten(self._pages(None, 1000), lambda found: self._scanned(found).key)
 
-    def __setitem__(self, key: K, value: V) -> None:
-        self.put(key, value)
-
-    def __delitem__(self, key: K) -> None:
-        if not self.delete(key):
-            raise KeyError(key)
-
-    def __contains__(self, key: K) -> bool:
-        return self.entry(key) is not None
-
-    def __iter__(self) -> Iterator[K]:
-        return (entry.key for entry in self.scan())
+    async def contains(self, key: K) -> bool:
+        """Whether the key has an entry."""
+        return await self.entry(key) is not None
 
     @overload
-    def get(self, key: K) -> V | None: ...
+    async def get(self, key: K) -> V | None: ...
     @overload
-    def get(self, key: K, default: D) -> V | D: ...
-    def get(self, key: K, default: D | None = None) -> V | D | None:
+    async def get(self, key: K, default: D) -> V | D: ...
+    async def get(self, key: K, default: D | None = None) -> V | D | None:
         """The key's value, or `default` if it has none."""
-        entry = self.entry(key)
+        entry = await self.entry(key)
         return default if entry is None else entry.value
 
-    def entry(self, key: K, *, local: bool = False) -> Entry[K, V] | None:
+    async def entry(self, key: K, *, local: bool = False) -> Entry[K, V] | None:
         """The key's entry. With `local` it comes from one replica, which needs no quorum but may be stale."""
         data = encode_key(self._keys, key)
         options = pb.RequestOptions(read=pb.READ_LEVEL_LOCAL if local else pb.READ_LEVEL_LINEARIZABLE)
         request = pb.GetRequest(options=options, map=self.name, key=data)
-        reply = self._transport.call("Kv/Get", request, pb.GetReply, slot=self._route(data))
+        reply = await self._transport.call("Kv/Get", request, pb.GetReply, slot=self._route(data))
         return self._entry(key, reply.entry) if reply.HasField("entry") else None
 
-    def put(self, key: K, value: V, *, ttl: float | timedelta | None = None, when: Condition[V] | None = None) -> int:
+    async def put(
+        self, key: K, value: V, *, ttl: float | timedelta | None = None, when: Condition[V] | None = None
+    ) -> int:
         """Writes an entry and returns its revision. Raises ConditionFailedError if `when` does not hold."""
         data = encode_key(self._keys, key)
         request = pb.PutRequest(map=self.name, key=data, value=self._value(value), ttl_ms=ttl_ms(ttl))
         if when is not None:
             request.condition.CopyFrom(pb.Condition(**self._condition(when)))
-        reply = self._transport.write("Kv/Put", request, pb.PutReply, self._route(data))
+        reply = await self._transport.write("Kv/Put", request, pb.PutReply, self._route(data))
         if reply.condition_failed:
             raise self._condition_failed(key, reply)
         return reply.revision
 
-    def delete(self, key: K, *, when: Condition[V] | None = None) -> bool:
+    async def delete(self, key: K, *, when: Condition[V] | None = None) -> bool:
         """Deletes an entry and returns whether it existed. Raises ConditionFailedError if `when` does not hold."""
         data = encode_key(self._keys, key)
         request = pb.DeleteRequest(map=self.name, key=data)
         if when is not None:
             request.condition.CopyFrom(pb.Condition(**self._condition(when)))
-        reply = self._transport.write("Kv/Delete", request, pb.DeleteReply, self._route(data))
+        reply = await self._transport.write("Kv/Delete", request, pb.DeleteReply, self._route(data))
         if reply.condition_failed:
             raise self._condition_failed(key, reply)
         return reply.existed
 
-    def increment(self, key: K, delta: int = 1) -> int:
+    async def increment(self, key: K, delta: int = 1) -> int:
         """Adds to an `INT` value, or to a decimal in a `TEXT` value, and returns the sum. A missing entry is 0."""
         data = encode_key(self._keys, key)
         INT.encode(delta)  # Checks the type and the range.
         request = pb.IncrementRequest(map=self.name, key=data, delta=delta)
-        return self._transport.write("Kv/Increment", request, pb.IncrementReply, self._route(data)).value
+        return (await self._transport.write("Kv/Increment", request, pb.IncrementReply, self._route(data))).value
 
-    def touch(self, key: K, ttl: float | timedelta | None = None) -> bool:
+    async def touch(self, key: K, ttl: float | timedelta | None = None) -> bool:
         """Gives an entry a new time to live, and returns whether it exists."""
         data = encode_key(self._keys, key)
         request = pb.TouchRequest(map=self.name, key=data, ttl_ms=ttl_ms(ttl))
-        return self._transport.write("Kv/Touch", request, pb.TouchReply, self._route(data)).existed
+        return (await self._transport.write("Kv/Touch", request, pb.TouchReply, self._route(data))).existed
 
-    def get_many(self, keys: Iterable[K]) -> dict[K, V]:
+    async def get_many(self, keys: Iterable[K]) -> dict[K, V]:
         """The values of those keys that have one, in the order of `keys`. It is not a snapshot."""
-        wanted = {encode_key(self._keys, key): key for key in keys}
+        wanted = {encode_key(self._keys, key): key async for key in _runtime.paced(list(keys))}
         deadline = self._transport.deadline()
 
-        def read(group: list[bytes]) -> dict[bytes, V]:
+        async def read(group: list[bytes]) -> dict[bytes, V]:
             request, slot = pb.GetManyRequest(map=self.name, keys=group), self._route(group[0])
-            reply = self._transport.call("Kv/GetMany", request, pb.GetManyReply, slot=slot, deadline=deadline)
+            reply = await self._transport.call("Kv/GetMany", request, pb.GetManyReply, slot=slot, deadline=deadline)
             found = zip(group, reply.entries, strict=True)
             return {key: decode_value(self._values, it.entry.value) for key, it in found if it.HasField("entry")}
 
-        groups = self._groups({key: len(key) for key in wanted})
-        values = {key: value for part in in_parallel(read, groups) for key, value in part.items()}
+        groups = await self._groups({key: len(key) for key in wanted})
+        values = {key: value for part in await in_parallel(read, groups) for key, value in part.items()}
         return {key: values[data] for data, key in wanted.items() if data in values}
 
-    def put_many(self, entries: Mapping[K, V] | Iterable[tuple[K, V]]) -> None:
+    async def put_many(self, entries: Mapping[K, V] | Iterable[tuple[K, V]]) -> None:
         """Writes entries with the map's default time to live.
 
         Entries with the same `{tag}` are written atomically. After an error, some of the others may be written.
         """
-        pairs = entries.items() if isinstance(entries, Mapping) else entries
-        values = {encode_key(self._keys, key): self._value(value) for key, value in pairs}
+        # A copy, because the caller's mapping may change while this call waits.
+        pairs = list(entries.items()) if isinstance(entries, Mapping) else entries
+        values = {encode_key(self._keys, key): self._value(value) async for key, value in _runtime.paced(pairs)}
         requests = []
-        for group in self._groups({key: len(key) + len(value.data) for key, value in values.items()}):
+        sizes = {key: len(key) + len(value.data) async for key, value in _runtime.paced(values.items())}
+        for group in await self._groups(sizes):
             request = pb.PutManyRequest(
-                map=self.name, entries=[pb.KeyValue(key=key, value=values[key]) for key in group]
+                map=self.name, entries=[pb.KeyValue(key=key, value=values[key]) async for key in _runtime.paced(group)]
             )
             requests.append((request, self._route(group[0])))
-        self._transport.write_all("Kv/PutMany", requests, pb.PutManyReply)
+        await self._transport.write_all("Kv/PutMany", requests, pb.PutManyReply)
 
-    def transact(
+    async def transact(
         self,
         *,
         when: Mapping[K, Condition[V]] | None = None,
@@ -212,44 +176,35 @@ class Map(Generic[K, V]):
             raise InvalidRequestError("KS1001", "the transaction is empty", "pass when, put or delete")
         request = pb.TransactRequest(map=self.name, checks=checks, changes=changes)
         slot = self._route(checks[0].key if checks else changes[0].key)
-        reply = self._transport.write("Kv/Transact", request, pb.TransactReply, slot)
+        reply = await self._transport.write("Kv/Transact", request, pb.TransactReply, slot)
         if reply.check_failed:
             raise self._condition_failed(decode_key(self._keys, reply.failed_key), reply)
         return reply.revision
 
-    def scan(self, prefix: K | None = None, *, page_size: int = 1000) -> Iterator[Entry[K, V]]:
+    def scan(self, prefix: K | None = None, *, page_size: int = 1000) -> Scan[Entry[K, V]]:
         """The entries whose keys start with `prefix`, by partition, slot and key. It is not a snapshot."""
-        request = pb.ScanRequest(map=self.name, prefix=self._prefix(prefix), limit=check_page_size(page_size))
-        while True:
-            reply = self._transport.call("Kv/Scan", request, pb.ScanReply)
-            for found in reply.entries:
-                yield self._entry(decode_key(self._keys, found.key), found.entry)
-            if not reply.next_token:
-                return
-            request.token = reply.next_token
+        return flatten(self._pages(prefix, page_size), self._scanned)
 
-    def scan_snapshot(self, prefix: K | None = None) -> Iterator[Entry[K, V]]:
+    def scan_snapshot(self, prefix: K | None = None) -> Scan[Entry[K, V]]:
         """As `scan`, but all entries are of one moment. After an error, such as in a failover, begin again."""
-        request = pb.SnapshotScanRequest(maps=[self.name], prefix=self._prefix(prefix))
-        for page in _snapshots.pages(self._transport, request):
-            for found in page.entries:
-                yield self._entry(decode_key(self._keys, found.key), found.entry)
+        return flatten(self._snapshot_pages(prefix), self._scanned)
 
-    def size(self) -> int:
+    async def size(self) -> int:
         """The number of entries."""
-        return self._transport.call("Kv/Size", pb.SizeRequest(map=self.name), pb.SizeReply).entries
+        return (await self._transport.call("Kv/Size", pb.SizeRequest(map=self.name), pb.SizeReply)).entries
 
-    def clear(self) -> int:
+    async def clear(self) -> int:
         """Deletes all entries, in steps, and returns their number. Concurrent writes may survive."""
         request, deleted = pb.ClearRequest(map=self.name), 0
         while True:
-            reply = self._transport.write("Kv/Clear", request, pb.ClearReply, None)
+            reply = await self._transport.write("Kv/Clear", request, pb.ClearReply, None)
             deleted += reply.deleted
             if not reply.next_token:
                 return deleted
             request.token = reply.next_token
 
-    def watch(
+    @opens
+    async def watch(
         self, *, key: K | None = None, prefix: K | None = None, snapshot: bool = False, token: str | None = None
     ) -> Watch[K, V]:
         """Follows the changes of the map, of one key, or of the keys with a prefix, from now or after `token`.
@@ -264,16 +219,34 @@ class Map(Generic[K, V]):
             request.key = encode_key(self._keys, key)
         if prefix is not None:
             request.prefix = self._prefix(prefix)
-        return Watch(self._transport, request, token, self._keys, self._values)
+        return await Watch(self._transport, request, token, self._keys, self._values)._start()
+
+    async def _pages(self, prefix: K | None, page_size: int) -> AsyncGenerator[Iterable[pb.KeyedEntry], None]:
+        request = pb.ScanRequest(map=self.name, prefix=self._prefix(prefix), limit=check_page_size(page_size))
+        while True:
+            reply = await self._transport.call("Kv/Scan", request, pb.ScanReply)
+            yield reply.entries
+            if not reply.next_token:
+                return
+            request.token = reply.next_token
+
+    async def _snapshot_pages(self, prefix: K | None) -> AsyncGenerator[Iterable[pb.KeyedEntry], None]:
+        request = pb.SnapshotScanRequest(maps=[self.name], prefix=self._prefix(prefix))
+        async with aclosing(_snapshots.pages(self._transport, request)) as pages:
+            async for page in pages:
+                yield page.entries
+
+    def _scanned(self, found: pb.KeyedEntry) -> Entry[K, V]:
+        return self._entry(decode_key(self._keys, found.key), found.entry)
 
     def _route(self, key: bytes) -> int:
         # A replicated map is stored in the partition of its name.
         return slot_of(self.name.encode() if self._descriptor.options.replicated else key)
 
-    def _groups(self, sizes: dict[bytes, int]) -> list[list[bytes]]:
+    async def _groups(self, sizes: dict[bytes, int]) -> list[list[bytes]]:
         """Splits keys into bounded groups of one partition. A slot is never split, so that it stays atomic."""
         by_slot: dict[int, list[bytes]] = {}
-        for key in sizes:
+        async for key in _runtime.paced(sizes):
             by_slot.setdefault(slot_of(key), []).append(key)
         groups: list[list[bytes]] = []
         current, filled = None, 0

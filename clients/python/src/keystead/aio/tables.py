@@ -7,36 +7,17 @@ import json
 import time
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Any, Literal
 
 from keystead import _pb as pb
-from keystead._resuming import RECONNECT_SECONDS, SILENCE_SECONDS
-from keystead._transport import Transport
+from keystead._records import Operation as Operation
+from keystead._records import TableChange as TableChange
+from keystead.aio import _runtime
+from keystead.aio._opening import opens
+from keystead.aio._resuming import RECONNECT_SECONDS, SILENCE_SECONDS
+from keystead.aio._transport import Transport
+from keystead.aio.pusher import Pusher
+from keystead.aio.sql import Row, SqlResult, SqlSession, json_scalar
 from keystead.errors import InvalidRequestError, OutcomeUnknownError, UnavailableError
-from keystead.pusher import Pusher
-from keystead.sql import Row, SqlResult, SqlSession, json_scalar
-
-Operation = Literal["upsert", "delete", "insert", "live", "reset", "gap"]
-
-
-@dataclass(frozen=True)
-class TableChange:
-    """A change of a table.
-
-    Attributes:
-        op: `upsert` and `delete` change the row with `key`; `insert` adds one to an append-only table. After `live`
-            the snapshot is complete. After `reset`, forget all rows: a new snapshot follows. `gap` stands for rows of
-            an append-only table that were removed before they could be delivered.
-        key: Identifies the row; None for `live`, `reset` and `gap`.
-        row: The values by column name. A deleted row has only those of its primary key.
-        token: Resumes behind this change. Only the last change of a batch has one.
-    """
-
-    op: Operation
-    key: str | None
-    row: dict[str, Any]
-    token: str | None
 
 
 class Table:
@@ -46,7 +27,8 @@ class Table:
         self._transport = transport
         self.name = name
 
-    def pusher(self, producer: str, *, start: int | None = None, ignore_unknown: bool = False) -> Pusher:
+    @opens
+    async def pusher(self, producer: str, *, start: int | None = None, ignore_unknown: bool = False) -> Pusher:
         """Sends rows, each exactly once. A row is a dict by column name, and replaces the one with its primary key.
 
         The pusher continues after the producer's last row. A program that sends its input again after a crash passes
@@ -55,11 +37,12 @@ class Table:
         if not producer:
             raise InvalidRequestError("KS1001", "the producer's name is empty", "name the producer")
         rows = pb.PushRowsRequest(table=self.name, producer=producer, ignore_unknown=ignore_unknown)
-        return _RowPusher(self._transport, rows, start)
+        return await _RowPusher(self._transport, rows, start)._start()
 
-    def subscribe(self, *, token: str | None = None, snapshot: bool = True) -> TableChanges:
+    @opens
+    async def subscribe(self, *, token: str | None = None, snapshot: bool = True) -> TableChanges:
         """The rows and then their changes, or what follows a `token`."""
-        return TableChanges(self._transport, self.name, token, snapshot)
+        return await TableChanges(self._transport, self.name, token, snapshot)._start()
 
 
 class _RowPusher(Pusher):
@@ -73,11 +56,13 @@ class _RowPusher(Pusher):
         except (TypeError, ValueError) as error:
             raise InvalidRequestError("KS1001", f"the row has no JSON form: {error}", "pass None for it") from None
 
-    def _push(self, first: int, events: Iterable[str], *, finish: bool) -> int:
+    async def _push(self, first: int, events: Iterable[str], *, finish: bool) -> int:
         del finish  # A table's input has no end.
         request = pb.PushRowsRequest(first=first, rows_json=events)
         request.MergeFrom(self._rows)
-        return self._transport.call("Tables/Push", request, pb.PushRowsReply, changes=bool(request.rows_json)).next
+        return (
+            await self._transport.call("Tables/Push", request, pb.PushRowsReply, changes=bool(request.rows_json))
+        ).next
 
 
 def _plain(value: object) -> object:
@@ -87,7 +72,7 @@ def _plain(value: object) -> object:
 class TableChanges:
     """An endless iterator over a table's changes. When its peer fails, it continues on another without a loss.
 
-    No change is repeated. One thread reads it; any thread may close it, which ends the iteration.
+    No change is repeated. One coroutine reads it; any coroutine may close it, which ends the iteration.
     """
 
     def __init__(self, transport: Transport, name: str, token: str | None, snapshot: bool) -> None:
@@ -100,76 +85,89 @@ class TableChanges:
         self._heard_at = 0.0
         self._partial: list[Row] = []
         self._changes: deque[TableChange] = deque()
-        # With a token, it misses nothing even if it loses its first peer.
-        self._receive(None)
+        self._opening = _runtime.Shield()
+        self._failing_since: float | None = None
 
-    def __enter__(self) -> TableChanges:
+    async def _start(self) -> TableChanges:
+        try:
+            # With a token, it misses nothing even if it loses its first peer.
+            await self._receive(None)
+        except BaseException:
+            await self.close()
+            raise
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def __iter__(self) -> TableChanges:
+    async def __aenter__(self) -> TableChanges:
         return self
 
-    def __next__(self) -> TableChange:
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> TableChanges:
+        return self
+
+    async def __anext__(self) -> TableChange:
         while not self._changes and not self._closed:
-            self._receive(None)
+            await self._receive(None)
         if self._closed:
-            raise StopIteration
+            raise StopAsyncIteration
         return self._changes.popleft()
 
-    def poll(self, timeout: float) -> list[TableChange]:
+    async def poll(self, timeout: float) -> list[TableChange]:
         """The next batch of changes; empty if none comes within `timeout` seconds."""
         until = time.monotonic() + timeout
-        while not self._changes and self._receive(until):
+        while not self._changes and await self._receive(until):
             pass
         return [self._changes.popleft() for _ in range(len(self._changes))]
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Ends the subscription."""
         self._closed = True
+        self._opening.cancel()
         if (result := self._result) is not None:
-            result.close()
+            await result.close()
 
-    def _open(self) -> SqlResult:
+    async def _open(self) -> None:
         name = self._name.replace("`", "``")
         start = "" if self._snapshot else "WITHOUT SNAPSHOT"
         if self._token is not None:
             start = "FROM '{}'".format(self._token.replace("'", "''"))
         self._partial = []
-        result = SqlSession(self._transport).execute(f"SUBSCRIBE `{name}` {start} WITH PROGRESS")
+        self._result = await SqlSession(self._transport).execute(f"SUBSCRIBE `{name}` {start} WITH PROGRESS")
         self._heard_at = time.monotonic()
-        return result
 
-    def _receive(self, until: float | None) -> bool:
+    async def _receive(self, until: float | None) -> bool:
         """Reads up to a row with a token; False at the time `until` or once closed."""
-        failing_since = None
         while not self._closed:
             try:
-                result = self._result = self._result or self._open()
+                if (result := self._result) is None:
+                    await self._opening.run(self._open)
+                    continue
                 silent_at = self._heard_at + SILENCE_SECONDS
-                rows = result.poll(max(min(silent_at, until or silent_at) - time.monotonic(), 0.001))
+                rows = await result.poll(max(min(silent_at, until or silent_at) - time.monotonic(), 0.001))
                 if rows and self._take(rows):
+                    self._failing_since = None
                     return True
                 if rows:
                     continue
                 if until is not None and until <= time.monotonic() < silent_at:
+                    self._failing_since = None
                     return False
             except (OutcomeUnknownError, UnavailableError):
-                failing_since = failing_since or time.monotonic()
-                if time.monotonic() > failing_since + self._transport.timeout:
-                    self._abandon()
+                self._failing_since = self._failing_since or time.monotonic()
+                if time.monotonic() > self._failing_since + self._transport.timeout:
+                    self._failing_since = None
+                    await self._abandon()
                     raise
-            self._abandon()
-            time.sleep(RECONNECT_SECONDS)
-        self._abandon()
+            await self._abandon()
+            await _runtime.sleep(RECONNECT_SECONDS)
+        await self._abandon()
         return False
 
-    def _abandon(self) -> None:
+    async def _abandon(self) -> None:
         result, self._result = self._result, None
         if result is not None:
-            result.close()
+            await result.close()
 
     def _take(self, rows: list[Row]) -> bool:
         self._heard_at = time.monotonic()

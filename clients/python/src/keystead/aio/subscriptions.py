@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 import time
 from collections import deque
-from dataclasses import dataclass
-from typing import Any
 
 from keystead import _pb as pb
-from keystead._resuming import ResumingStream
-from keystead._transport import Transport
+from keystead._records import Output as Output
+from keystead.aio import _runtime
+from keystead.aio._resuming import ResumingStream
+from keystead.aio._transport import Transport
 from keystead.encoding import JSON
 from keystead.errors import InvalidRequestError
 
@@ -19,20 +19,10 @@ from keystead.errors import InvalidRequestError
 _TOKEN = re.compile(r"s1\.(?P<page>(?:[0-9a-f]{2})*)(?P<beyond>(?:\.[0-9]{1,10}-[0-9]{1,20})*)")
 
 
-@dataclass(frozen=True)
-class Output:
-    """An output of a pipeline. `partition` and `position` are a stable id; `time_ms` is its event time."""
-
-    value: Any
-    partition: int
-    position: int
-    time_ms: int
-
-
 class Subscription:
     """An iterator over a sink's outputs: each once and in order within a partition, also through a failover.
 
-    It ends after the last output of a finished pipeline. One thread reads it; any thread may close it.
+    It ends after the last output of a finished pipeline. One coroutine reads it; any coroutine may close it.
 
     The grid keeps outputs until they are acknowledged, and stalls the pipeline when too many are waiting. To survive
     a crash, store `token` together with the effects of the outputs, then acknowledge, and subscribe with that token.
@@ -56,19 +46,24 @@ class Subscription:
         self._has_ended = False
         request = pb.SubscribeRequest(pipeline=pipeline, sink=sink, token=self._page_token or None)
         self._stream = ResumingStream(transport, "Pipelines/Subscribe", request, pb.OutputPage)
+        self._acknowledging = _runtime.Shield()
 
-    def __enter__(self) -> Subscription:
+    async def _start(self) -> Subscription:
+        await self._stream.open()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def __iter__(self) -> Subscription:
+    async def __aenter__(self) -> Subscription:
         return self
 
-    def __next__(self) -> Output:
-        if not self._fill(None):
-            raise StopIteration
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> Subscription:
+        return self
+
+    async def __anext__(self) -> Output:
+        if not await self._fill(None):
+            raise StopAsyncIteration
         return self._take()
 
     @property
@@ -82,31 +77,32 @@ class Subscription:
         """Whether the pipeline has finished and its last output has been returned."""
         return self._has_ended
 
-    def poll(self, timeout: float | None = None) -> list[Output]:
+    async def poll(self, timeout: float | None = None) -> list[Output]:
         """The next batch of outputs; empty at the end, or if none comes within `timeout` seconds.
 
         A failover can make it wait longer.
         """
-        if not self._fill(None if timeout is None else time.monotonic() + timeout):
+        if not await self._fill(None if timeout is None else time.monotonic() + timeout):
             return []
         return [self._take() for _ in range(len(self._outputs))]
 
-    def acknowledge(self) -> None:
+    async def acknowledge(self) -> None:
         """Lets the grid delete the outputs that have been returned, except those of a batch that is not used up."""
         if self._unacknowledged and self._page_token:
             request = pb.AcknowledgeRequest(pipeline=self._pipeline, sink=self._sink, token=self._page_token)
-            self._transport.call("Pipelines/Acknowledge", request, pb.AcknowledgeReply, changes=True)
-            self._unacknowledged = False
+            await self._transport.call("Pipelines/Acknowledge", request, pb.AcknowledgeReply, changes=True)
+            self._unacknowledged = self._page_token != request.token
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Stops reading. It acknowledges nothing."""
         self._stream.close()
 
-    def _fill(self, until: float | None) -> bool:
+    async def _fill(self, until: float | None) -> bool:
         while not self._outputs:
             if self._auto_acknowledge and (self._has_ended or not self._stream.closed):
-                self.acknowledge()
-            if (page := self._stream.receive(until)) is None:
+                while self._unacknowledged and self._page_token:
+                    await self._acknowledging.run(self.acknowledge)
+            if (page := await self._stream.receive(until)) is None:
                 return False
             self._page = page
             self._outputs.extend(it for it in page.outputs if it.position > self._beyond.get(it.partition, -1))

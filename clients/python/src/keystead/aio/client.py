@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Literal, TypeVar, overload
 
 from keystead import _pb as pb
-from keystead import _tasks, transactions
-from keystead._channels import Channels
 from keystead._routes import Routes, host_of, is_loopback
-from keystead._transport import Transport
+from keystead.aio import _runtime, _tasks, transactions
+from keystead.aio._channels import Channels
+from keystead.aio._opening import opens
+from keystead.aio._transport import Transport
+from keystead.aio.backups import Backups
+from keystead.aio.cluster import Cluster
+from keystead.aio.maps import Map, ttl_ms
+from keystead.aio.pipelines import Pipeline, PipelineInfo, pipeline_info
+from keystead.aio.savepoints import Savepoints
+from keystead.aio.sql import SqlResult, SqlSession
+from keystead.aio.tables import Table
+from keystead.aio.users import Users
 from keystead.encoding import JSON, KEY_CODECS, VALUE_CODECS, Codec, codec_of, wire_codec
 from keystead.errors import DeniedError, InvalidRequestError, NotFoundError
-from keystead.maps import Map, ttl_ms
-from keystead.pipelines import Pipeline, PipelineInfo, pipeline_info
 from keystead.security import Tls, authorization, channel_credentials, tls_from_environment
-from keystead.sql import SqlResult, SqlSession
-from keystead.tables import Table
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -30,7 +35,8 @@ DEFAULT_ENDPOINT = "127.0.0.1:7401"
 _EVICTIONS = {None: pb.EVICTION_UNSPECIFIED, "lru": pb.EVICTION_LRU, "lfu": pb.EVICTION_LFU}
 
 
-def connect(
+@opens
+async def connect(
     endpoints: str | Iterable[str] | None = None,
     *,
     tls: Tls | None = None,
@@ -63,46 +69,57 @@ def connect(
         # The text is not quoted, because a URL may hold a password.
         raise InvalidRequestError("KS1007", "an endpoint is missing or malformed", "pass HOST:PORT[,HOST:PORT...]")
     tls = tls or tls_from_environment()
-    secret = authorization(token, user, password)
+    secret = await _runtime.offload(lambda: authorization(token, user, password))
+
+    def is_confidential(address: str) -> bool:
+        return tls is not None or allow_plaintext or is_loopback(address)
 
     def is_safe(address: str) -> bool:
-        return secret is None or tls is not None or allow_plaintext or is_loopback(address)
+        return secret is None or is_confidential(address)
 
     for address in addresses:
         if not is_safe(address):
             remedy = "pass tls=keystead.Tls(...), or allow_plaintext=True if the network is trusted"
             raise DeniedError("KS1008", "the credentials would be sent in plaintext", remedy, address)
     routes = Routes(addresses, lambda address: discover and host_of(address) is not None and is_safe(address))
-    transport = Transport(Channels(channel_credentials(tls) if tls else None, secret), routes, timeout)
+    credentials = await _runtime.offload(lambda: channel_credentials(tls) if tls else None)
+    transport = Transport(Channels(credentials, secret, is_confidential), routes, timeout)
     try:
-        transport.connect()
+        await transport.connect()
     except BaseException:
-        transport.channels.close()
+        await transport.channels.close()
         raise
     return Client(transport)
 
 
 class Client:
-    """A connection to a grid, from `connect`. Threads may share it; a forked process may not."""
+    """A connection to a grid, from `connect`. Coroutines may share it; a forked process may not.
+
+    The attributes `cluster`, `users`, `savepoints` and `backups` administer the grid.
+    """
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
+        self.cluster = Cluster(transport)
+        self.users = Users(transport)
+        self.savepoints = Savepoints(transport)
+        self.backups = Backups(transport)
 
-    def __enter__(self) -> Client:
+    async def __aenter__(self) -> Client:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Closes the connections. Calls and streams that use them fail."""
-        self._transport.channels.close()
+        await self._transport.channels.close()
 
     def with_timeout(self, timeout: float) -> Client:
         """A client on the same connections whose calls, and those of its maps and pipelines, have another timeout."""
         return Client(self._transport.with_timeout(timeout))
 
-    def create_map(
+    async def create_map(
         self,
         name: str,
         keys: Codec[K],
@@ -136,16 +153,16 @@ class Client:
             value_codec=wire_codec(values, VALUE_CODECS),
             options=options if options.ByteSize() else None,
         )
-        reply = self._transport.call("Cluster/CreateMap", request, pb.CreateMapReply, changes=True)
+        reply = await self._transport.call("Cluster/CreateMap", request, pb.CreateMapReply, changes=True)
         return Map(self._transport, reply.map, keys, values)
 
     @overload
-    def map(self, name: str) -> Map[Any, Any]: ...
+    async def map(self, name: str) -> Map[Any, Any]: ...
     @overload
-    def map(self, name: str, keys: Codec[K], values: Codec[V]) -> Map[K, V]: ...
-    def map(self, name: str, keys: Codec[Any] | None = None, values: Codec[Any] | None = None) -> Map[Any, Any]:
+    async def map(self, name: str, keys: Codec[K], values: Codec[V]) -> Map[K, V]: ...
+    async def map(self, name: str, keys: Codec[Any] | None = None, values: Codec[Any] | None = None) -> Map[Any, Any]:
         """Opens an existing map. Codecs give it static types, and must match the map's."""
-        if (found := self._find_map(name)) is None:
+        if (found := await self._find_map(name)) is None:
             remedy = "create it with create_map, correct the name, or ask for a grant to read it"
             raise NotFoundError("KS2001", f"there is no map {name!r}", remedy)
         own_keys, own_values = codec_of(found.key_codec, KEY_CODECS), codec_of(found.value_codec, VALUE_CODECS)
@@ -155,30 +172,30 @@ class Client:
             raise InvalidRequestError("KS1004", cause, "open it with those codecs, or without any")
         return Map(self._transport, found, keys, values)
 
-    def maps(self) -> list[str]:
+    async def maps(self) -> list[str]:
         """The names of the maps that the caller may read."""
-        reply = self._transport.call("Cluster/Maps", pb.MapsRequest(fresh=True), pb.MapsReply)
+        reply = await self._transport.call("Cluster/Maps", pb.MapsRequest(fresh=True), pb.MapsReply)
         return [found.name for found in reply.maps]
 
-    def drop_map(self, name: str) -> bool:
+    async def drop_map(self, name: str) -> bool:
         """Drops a map with its entries, and returns whether it existed."""
-        if (found := self._find_map(name)) is None:
+        if (found := await self._find_map(name)) is None:
             return False
         # With the id, a delayed attempt cannot drop a later map of the same name.
         request = pb.DropMapRequest(name=name, id=found.id)
         with suppress(NotFoundError):  # The answer to the retry of an attempt that succeeded.
-            self._transport.call("Cluster/DropMap", request, pb.DropMapReply, changes=True)
+            await self._transport.call("Cluster/DropMap", request, pb.DropMapReply, changes=True)
         return True
 
-    def atomically(self, function: Callable[[transactions.Transaction], T]) -> T:
+    async def atomically(self, function: Callable[[transactions.Transaction], Awaitable[T]]) -> T:
         """Runs a function as a strictly serializable transaction over any maps, and returns its result.
 
         It runs again whenever an entry that it has read has changed, so it should have no other effects. If it raises,
         nothing is written. ConflictError means that it still conflicted at the timeout, or after 1,000 runs.
         """
-        return transactions.run(self._transport, function)
+        return await transactions.run(self._transport, function)
 
-    def task(
+    async def task(
         self,
         name: str,
         key: str | bytes | int,
@@ -192,40 +209,46 @@ class Client:
         The payload's `codec` is `JSON` or `MSGPACK`. With `further` entries, each a map's name and a key, the task may
         use their slots too, and runs as a transaction.
         """
-        return _tasks.submit(self._transport, name, key, payload, codec, further)
+        return await _tasks.submit(self._transport, name, key, payload, codec, further)
 
-    def broadcast(self, name: str, payload: object = None, *, codec: Codec[Any] = JSON) -> dict[int, Any]:
+    async def broadcast(self, name: str, payload: object = None, *, codec: Codec[Any] = JSON) -> dict[int, Any]:
         """Runs a partition task once on every partition, and returns the results by partition.
 
         After an error, partitions that were done stay done.
         """
-        return _tasks.broadcast(self._transport, name, payload, codec)
+        return await _tasks.broadcast(self._transport, name, payload, codec)
 
-    def scatter(self, name: str, payload: object = None, *, codec: Codec[Any] = JSON) -> Any:
+    async def scatter(self, name: str, payload: object = None, *, codec: Codec[Any] = JSON) -> Any:
         """Runs a scatter, which reads all partitions, and returns its reduced result."""
-        return _tasks.scatter(self._transport, name, payload, codec)
+        return await _tasks.scatter(self._transport, name, payload, codec)
 
-    def launch(self, kind: str, arguments: object = None, *, name: str | None = None) -> Pipeline:
+    async def launch(self, kind: str, arguments: object = None, *, name: str | None = None) -> Pipeline:
         """Launches a pipeline of a registered kind, by default under the kind's name.
 
         The same name, kind and arguments again return the pipeline that exists.
         """
         request = pb.LaunchPipelineRequest(name=name, kind=kind, arguments_json=JSON.encode(arguments).decode())
-        reply = self._transport.call("Pipelines/Launch", request, pb.PipelineReply, changes=True)
+        reply = await self._transport.call("Pipelines/Launch", request, pb.PipelineReply, changes=True)
         return Pipeline(self._transport, reply.pipeline.name)
 
     def pipeline(self, name: str) -> Pipeline:
         """A handle to a pipeline. Nothing is sent."""
         return Pipeline(self._transport, name)
 
-    def pipelines(self) -> list[PipelineInfo]:
+    async def pipelines(self) -> list[PipelineInfo]:
         """The pipelines that the caller may read."""
-        reply = self._transport.call("Pipelines/List", pb.ListPipelinesRequest(), pb.ListPipelinesReply)
+        reply = await self._transport.call("Pipelines/List", pb.ListPipelinesRequest(), pb.ListPipelinesReply)
         return [pipeline_info(info) for info in reply.pipelines]
 
-    def sql(self, script: str, *parameters: object) -> SqlResult:
+    async def pipeline_kinds(self) -> list[str]:
+        """The kinds that `launch` accepts."""
+        reply = await self._transport.call("Pipelines/List", pb.ListPipelinesRequest(), pb.ListPipelinesReply)
+        return list(reply.kinds)
+
+    @opens
+    async def sql(self, script: str, *parameters: object) -> SqlResult:
         """Runs statements in a session of their own; see `SqlSession.execute`."""
-        return self.sql_session().execute(script, *parameters)
+        return await self.sql_session().execute(script, *parameters)
 
     def sql_session(self) -> SqlSession:
         """A new SQL session. Nothing is sent."""
@@ -235,6 +258,6 @@ class Client:
         """A handle to the table or materialized view with this name. Nothing is sent."""
         return Table(self._transport, name)
 
-    def _find_map(self, name: str) -> pb.MapDescriptor | None:
-        reply = self._transport.call("Cluster/Maps", pb.MapsRequest(fresh=True), pb.MapsReply)
+    async def _find_map(self, name: str) -> pb.MapDescriptor | None:
+        reply = await self._transport.call("Cluster/Maps", pb.MapsRequest(fresh=True), pb.MapsReply)
         return next((found for found in reply.maps if found.name == name), None)

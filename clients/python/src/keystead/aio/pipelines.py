@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
 from keystead import _pb as pb
 from keystead._failure import from_message
-from keystead._transport import Transport
+from keystead._records import PipelineInfo as PipelineInfo
+from keystead._records import PipelineStatus as PipelineStatus
+from keystead._records import Stage as Stage
+from keystead.aio import _runtime
+from keystead.aio._opening import opens
+from keystead.aio._scans import Scan, flatten
+from keystead.aio._transport import Transport
+from keystead.aio.maps import check_page_size
+from keystead.aio.pusher import Pusher
+from keystead.aio.subscriptions import Subscription
 from keystead.encoding import JSON, MSGPACK
-from keystead.errors import DeadlineExceededError, KeysteadError, NotFoundError
-from keystead.maps import check_page_size
-from keystead.pusher import Pusher
-from keystead.subscriptions import Subscription
+from keystead.errors import DeadlineExceededError, NotFoundError
 
 POLL_SECONDS = 0.1
-
-PipelineStatus = Literal["running", "paused", "failed", "finished", "unknown"]
 
 _STATUSES: dict[int, PipelineStatus] = {
     pb.PIPELINE_STATE_RUNNING: "running",
@@ -29,55 +32,26 @@ _STATUSES: dict[int, PipelineStatus] = {
 }
 
 
-@dataclass(frozen=True)
-class PipelineInfo:
-    """A pipeline at one moment. `error` says why it failed."""
-
-    name: str
-    kind: str
-    status: PipelineStatus
-    error: KeysteadError | None
-    launched_ms: int
-    plan: str
-
-
-@dataclass(frozen=True)
-class Stage:
-    """The figures of a source, stage or sink. `backpressure` is from 0 to 1, and `states` can be queried."""
-
-    uid: str
-    label: str
-    events_in: int
-    events_out: int
-    rate: float
-    late: int
-    dead_letters: int
-    watermark_ms: int | None
-    backpressure: float
-    states: tuple[str, ...]
-    errors: tuple[str, ...]
-
-
 def pipeline_info(info: pb.PipelineInfo) -> PipelineInfo:
     error = from_message(info.error).error if info.HasField("error") else None
     return PipelineInfo(info.name, info.kind, _STATUSES.get(info.state, "unknown"), error, info.launched_ms, info.plan)
 
 
 class Pipeline:
-    """A pipeline of the grid, from `Client.launch` or `Client.pipeline`. Threads may share it."""
+    """A pipeline of the grid, from `Client.launch` or `Client.pipeline`. Coroutines may share it."""
 
     def __init__(self, transport: Transport, name: str) -> None:
         self.name = name
         self._transport = transport
 
     def __repr__(self) -> str:
-        return f"<keystead.Pipeline {self.name!r}>"
+        return f"<keystead.aio.Pipeline {self.name!r}>"
 
-    def info(self) -> PipelineInfo:
+    async def info(self) -> PipelineInfo:
         """Its present status."""
-        return pipeline_info(self._show().pipeline)
+        return pipeline_info((await self._show()).pipeline)
 
-    def stages(self) -> list[Stage]:
+    async def stages(self) -> list[Stage]:
         """The figures of its stages, senders first. Partitions that do not answer are left out of them."""
         return [
             Stage(
@@ -93,58 +67,63 @@ class Pipeline:
                 states=tuple(stage.states),
                 errors=tuple(stage.errors),
             )
-            for stage in self._show().stages
+            for stage in (await self._show()).stages
         ]
 
-    def wait(self, timeout: float | None = None) -> None:
+    async def wait(self, timeout: float | None = None) -> None:
         """Waits until it has finished. Raises its error if it fails, and DeadlineExceededError after `timeout`."""
         until = None if timeout is None else time.monotonic() + timeout
-        while (info := self.info()).status != "finished":
+        while (info := await self.info()).status != "finished":
             if info.status == "failed" and info.error is not None:
                 raise info.error
             if until is not None and time.monotonic() >= until:
                 raise DeadlineExceededError(
                     "KS3007", f"the pipeline {self.name!r} is still {info.status}", "wait longer"
                 )
-            time.sleep(POLL_SECONDS)
+            await _runtime.sleep(POLL_SECONDS)
 
-    def pause(self) -> None:
+    async def pause(self) -> None:
         """Stops its processing and keeps everything."""
-        self._control("Pause")
+        await self._control("Pause")
 
-    def resume(self) -> None:
+    async def resume(self) -> None:
         """Continues it after a pause or a failure."""
-        self._control("Resume")
+        await self._control("Resume")
 
-    def cancel(self) -> None:
+    async def cancel(self) -> None:
         """Removes it and its state, if it exists. What it wrote to maps and files stays."""
         with suppress(NotFoundError):  # Also the answer to the retry of an attempt that succeeded.
-            self._control("Cancel")
+            await self._control("Cancel")
 
     def state(self, name: str) -> State:
         """A keyed state: `uid/name`, the uid of a stage that has one, or a state's name if that is unique."""
         return State(self._transport, self.name, name)
 
-    def pusher(self, source: str, producer: str, *, start: int | None = None) -> Pusher:
+    @opens
+    async def pusher(self, source: str, producer: str, *, start: int | None = None) -> Pusher:
         """A sender of events to a push source. Use a `producer` name for one pusher at a time.
 
         It continues after the producer's last committed event. A program that sends its input again after a crash
         passes the number of the first event as `start`, counted from 0, and the grid skips those that it has.
         """
-        return Pusher(self._transport, pb.PushRequest(pipeline=self.name, source=source, producer=producer), start)
+        target = pb.PushRequest(pipeline=self.name, source=source, producer=producer)
+        return await Pusher(self._transport, target, start)._start()
 
-    def subscribe(self, sink: str, *, token: str | None = None, auto_acknowledge: bool = False) -> Subscription:
+    @opens
+    async def subscribe(self, sink: str, *, token: str | None = None, auto_acknowledge: bool = False) -> Subscription:
         """Reads a subscription sink, after `token` or from its oldest unacknowledged output.
 
         With `auto_acknowledge`, asking for more outputs acknowledges the batches that have been returned.
         """
-        return Subscription(self._transport, self.name, sink, token, auto_acknowledge=auto_acknowledge)
+        return await Subscription(self._transport, self.name, sink, token, auto_acknowledge=auto_acknowledge)._start()
 
-    def _show(self) -> pb.ShowPipelineReply:
-        return self._transport.call("Pipelines/Show", pb.PipelineRequest(name=self.name), pb.ShowPipelineReply)
+    async def _show(self) -> pb.ShowPipelineReply:
+        return await self._transport.call("Pipelines/Show", pb.PipelineRequest(name=self.name), pb.ShowPipelineReply)
 
-    def _control(self, method: str) -> None:
-        self._transport.call(f"Pipelines/{method}", pb.PipelineRequest(name=self.name), pb.PipelineReply, changes=True)
+    async def _control(self, method: str) -> None:
+        await self._transport.call(
+            f"Pipelines/{method}", pb.PipelineRequest(name=self.name), pb.PipelineReply, changes=True
+        )
 
 
 class State:
@@ -155,23 +134,25 @@ class State:
         self._pipeline = pipeline
         self._name = name
 
-    def get(self, key: object, default: object = None) -> Any:
+    async def get(self, key: object, default: object = None) -> Any:
         """The key's state, or `default` if it has none. The read is linearizable."""
         request = pb.GetStateRequest(pipeline=self._pipeline, state=self._name)
         if isinstance(key, bytes):
             request.key_bytes = key
         else:
             request.key_text = key if isinstance(key, str) else JSON.encode(key).decode()
-        entries = self._transport.call("Pipelines/GetState", request, pb.StatePage).entries
+        entries = (await self._transport.call("Pipelines/GetState", request, pb.StatePage)).entries
         return _state_value(entries[0]) if entries else default
 
-    def scan(self, *, page_size: int = 1000) -> Iterator[tuple[Any, Any]]:
+    def scan(self, *, page_size: int = 1000) -> Scan[tuple[Any, Any]]:
         """All keys with their state. It is not a snapshot."""
+        return flatten(self._pages(page_size), lambda found: (_state_key(*found), _state_value(found[1])))
+
+    async def _pages(self, page_size: int) -> AsyncGenerator[Iterable[tuple[int, pb.StateEntry]], None]:
         request = pb.ScanStateRequest(pipeline=self._pipeline, state=self._name, limit=check_page_size(page_size))
         while True:
-            page = self._transport.call("Pipelines/ScanState", request, pb.StatePage)
-            for entry in page.entries:
-                yield _state_key(page.key_format, entry), _state_value(entry)
+            page = await self._transport.call("Pipelines/ScanState", request, pb.StatePage)
+            yield [(page.key_format, entry) for entry in page.entries]
             if not page.HasField("next_cursor"):
                 return
             request.cursor = page.next_cursor

@@ -4,48 +4,26 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Generic, TypeVar
 
 from keystead import _pb as pb
-from keystead._resuming import ResumingStream
-from keystead._transport import Transport
+from keystead._records import Change as Change
+from keystead._records import ChangeKind as ChangeKind
+from keystead.aio._resuming import ResumingStream
+from keystead.aio._transport import Transport
 from keystead.encoding import Codec, decode_key, decode_value
 from keystead.errors import InvalidRequestError
 
 K = TypeVar("K")
 V = TypeVar("V")
 
-ChangeKind = Literal["entry", "put", "deleted", "expired", "evicted", "reset"]
-
 _REMOVALS: dict[int, ChangeKind] = {pb.REMOVAL_CAUSE_EXPIRED: "expired", pb.REMOVAL_CAUSE_EVICTED: "evicted"}
-
-
-@dataclass(frozen=True)
-class Change(Generic[K, V]):
-    """An event of a watch.
-
-    Attributes:
-        kind: `entry` is part of a snapshot. After `reset`, discard the entries of that partition: they are sent again.
-        key: None in a reset.
-        value: None unless the kind is `entry` or `put`.
-        partition: The key's partition. Revisions can be compared only within it.
-        revision: The revision of the change.
-        time_ms: When it happened, in Unix milliseconds; 0 in a snapshot.
-    """
-
-    kind: ChangeKind
-    key: K | None
-    value: V | None
-    partition: int
-    revision: int
-    time_ms: int
 
 
 class Watch(Generic[K, V]):
     """An iterator over a map's changes: each once and in order for each key, also through a failover.
 
-    One thread reads it; any thread may close it, which ends the iteration.
+    One coroutine reads it; any coroutine may close it, which ends the iteration.
 
     Attributes:
         token: Resumes the watch, in any process. It moves after the last change of each batch, so a watch that is
@@ -70,46 +48,50 @@ class Watch(Generic[K, V]):
         # Bound tokens are refused by a grid that was restored to an earlier state.
         metadata = (("keystead-bind-tokens", "1"),)
         self._stream = ResumingStream(transport, "Watch/Watch", request, pb.WatchMessage, metadata)
-        self._receive(None)
 
-    def __enter__(self) -> Watch[K, V]:
+    async def _start(self) -> Watch[K, V]:
+        await self._stream.open()
+        await self._receive(None)
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def __iter__(self) -> Watch[K, V]:
+    async def __aenter__(self) -> Watch[K, V]:
         return self
 
-    def __next__(self) -> Change[K, V]:
-        if not self._fill(None):
-            raise StopIteration
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> Watch[K, V]:
+        return self
+
+    async def __anext__(self) -> Change[K, V]:
+        if not await self._fill(None):
+            raise StopAsyncIteration
         change = self._change(self._events[0])
         self._events.popleft()
         self._settle()
         return change
 
-    def poll(self, timeout: float | None = None) -> list[Change[K, V]]:
+    async def poll(self, timeout: float | None = None) -> list[Change[K, V]]:
         """The next batch of changes; empty if none comes within `timeout` seconds, which a failover can extend."""
-        if not self._fill(None if timeout is None else time.monotonic() + timeout):
+        if not await self._fill(None if timeout is None else time.monotonic() + timeout):
             return []
         changes = [self._change(event) for event in self._events]
         self._events.clear()
         self._settle()
         return changes
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Ends the watch."""
         self._stream.close()
 
-    def _fill(self, until: float | None) -> bool:
+    async def _fill(self, until: float | None) -> bool:
         while not self._events:
-            if not self._receive(until):
+            if not await self._receive(until):
                 return False
         return not self._stream.closed
 
-    def _receive(self, until: float | None) -> bool:
-        if (message := self._stream.receive(until)) is None:
+    async def _receive(self, until: float | None) -> bool:
+        if (message := await self._stream.receive(until)) is None:
             return False
         self._message = message
         self._events.extend(message.events)

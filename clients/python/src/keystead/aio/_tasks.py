@@ -3,49 +3,52 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Generator, Iterable
-from contextlib import closing
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing
 from typing import Any
 
 from google.protobuf.message import Message
 
 from keystead import _pb as pb
-from keystead._channels import Reply
+from keystead._dialing import Reply
 from keystead._failure import from_message, lost
 from keystead._routes import slot_of
-from keystead._transport import GRACE_SECONDS, Transport, milliseconds
+from keystead.aio._transport import GRACE_SECONDS, Transport, milliseconds
 from keystead.encoding import BYTES, INT, TEXT, VALUE_CODECS, Codec, codec_of, encode_key, wire_codec
 
 Key = str | bytes | int
 
 
-def _key(key: Key) -> bytes:
+def key_bytes(key: Key) -> bytes:
     keys: Codec[Any] = TEXT if isinstance(key, str) else INT if isinstance(key, int) else BYTES
     return encode_key(keys, key)
 
 
-def submit(
+async def submit(
     transport: Transport, name: str, key: Key, payload: object, codec: Codec[Any], further: Iterable[tuple[str, Key]]
 ) -> Any:
-    data, given = _key(key), _payload(payload, codec)
-    if items := [pb.TransactionItem(map=of, key=_key(other)) for of, other in further]:
+    data, given = key_bytes(key), _payload(payload, codec)
+    if items := [pb.TransactionItem(map=of, key=key_bytes(other)) for of, other in further]:
         commit = pb.CommitRequest(items=items, task=pb.TransactionTask(name=name, key=data, payload=given))
-        return _answer(transport.write("Transactions/Commit", commit, pb.CommitReply, slot_of(data)).answer)
+        return _answer((await transport.write("Transactions/Commit", commit, pb.CommitReply, slot_of(data))).answer)
     request = pb.SubmitRequest(name=name, key=data, payload=given)
-    return _answer(transport.write("Tasks/Submit", request, pb.SubmitReply, slot_of(data)).answer)
+    return _answer((await transport.write("Tasks/Submit", request, pb.SubmitReply, slot_of(data))).answer)
 
 
-def broadcast(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> dict[int, Any]:
+async def broadcast(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> dict[int, Any]:
     request = pb.BroadcastRequest(name=name, payload=_payload(payload, codec))
     deadline = transport.deadline()
     answers: dict[int, pb.Payload] = {}
 
-    def attempt(address: str, _: float) -> None:
+    async def attempt(address: str, _: float) -> None:
         seconds = deadline - time.monotonic()
         request.options.deadline_ms = milliseconds(seconds)
+        request.options.stamp.CopyFrom(stamps(0))
         errors, partitions = [], None
-        with closing(_replies(transport, address, "Tasks/Broadcast", request, pb.BroadcastReply, seconds)) as replies:
-            for reply in replies:
+        async with aclosing(
+            _replies(transport, address, "Tasks/Broadcast", request, pb.BroadcastReply, seconds)
+        ) as replies:
+            async for reply in replies:
                 partitions = reply.of
                 if reply.HasField("answer"):
                     answers[reply.partition] = reply.answer
@@ -59,38 +62,39 @@ def broadcast(transport: Transport, name: str, payload: object, codec: Codec[Any
         if len(answers) != partitions:
             raise lost("the peer ended the broadcast before all partitions had answered", address)
 
-    with transport.stamps(1, deadline) as stamps:
-        request.options.stamp.CopyFrom(stamps[0])
-        transport.retry(attempt, changes=True, deadline=deadline)
+    async with transport.stamps(1, deadline) as stamps:
+        await transport.retry(attempt, changes=True, deadline=deadline)
     return {partition: _answer(answers[partition]) for partition in sorted(answers)}
 
 
-def scatter(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> Any:
+async def scatter(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> Any:
     request = pb.ScatterRequest(name=name, payload=_payload(payload, codec))
     deadline = transport.deadline()
 
-    def attempt(address: str, _: float) -> Any:
+    async def attempt(address: str, _: float) -> Any:
         # A retry starts from the beginning, so one attempt gets all the time.
         seconds = deadline - time.monotonic()
         request.deadline_ms = milliseconds(seconds)
-        with closing(_replies(transport, address, "Tasks/Scatter", request, pb.ScatterReply, seconds)) as replies:
-            for reply in replies:
+        async with aclosing(
+            _replies(transport, address, "Tasks/Scatter", request, pb.ScatterReply, seconds)
+        ) as replies:
+            async for reply in replies:
                 if reply.HasField("error"):
                     raise from_message(reply.error)
                 if reply.HasField("answer"):
                     return _answer(reply.answer.answer)
         raise lost("the peer ended the scatter without a result", address)
 
-    return transport.retry(attempt, deadline=deadline)
+    return await transport.retry(attempt, deadline=deadline)
 
 
-def _replies(
+async def _replies(
     transport: Transport, address: str, method: str, request: Message, reply: type[Reply], seconds: float
-) -> Generator[Reply, None, None]:
+) -> AsyncGenerator[Reply, None]:
     until = time.monotonic() + seconds + GRACE_SECONDS
     stream = transport.channels.open(address, method, request, reply)
     try:
-        while (message := stream.receive(until - time.monotonic())) is not None:
+        while (message := await stream.receive(until - time.monotonic())) is not None:
             yield message
     except TimeoutError:
         raise lost("no answer in time", address) from None

@@ -120,8 +120,8 @@ final class Failure extends Exception {
             case DEADLINE_EXCEEDED -> new Failure(
                     Errors.of(Errors.DEADLINE, "no answer in time", "allow more time", address),
                     Advice.OTHER_PEER, true, "");
-            case UNIMPLEMENTED -> refusal(
-                    Errors.of("KS6003", text, "upgrade the peers; SQL needs a build with the feature sql", address));
+            case UNIMPLEMENTED -> refusal(Errors.of("KS6003", "the peer does not offer this operation",
+                    "upgrade the peers; SQL needs a build with the feature sql", address));
             case UNAUTHENTICATED, PERMISSION_DENIED ->
                 refusal(Errors.of("KS6004", text, "pass a valid token or password", address));
             case OUT_OF_RANGE, RESOURCE_EXHAUSTED ->

@@ -64,6 +64,10 @@ final class Json {
         try (JsonParser parser = new ExactNumbers(source)) {
             return MAPPER.readerFor(MAPPER.constructType(type))
                     .with(DeserializationFeature.FAIL_ON_TRAILING_TOKENS).readValue(parser);
+        } catch (JsonProcessingException error) {
+            // The message names the field; a position in the bytes would only be noise.
+            error.clearLocation();
+            throw Codec.unreadable(error.getMessage()).from(error);
         } catch (IOException error) {
             throw Codec.unreadable(error.getMessage()).from(error);
         }

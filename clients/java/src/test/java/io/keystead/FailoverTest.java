@@ -1,11 +1,13 @@
 package io.keystead;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.keystead.v1.GetReply;
 import io.keystead.v1.GetRequest;
 import io.keystead.v1.KvGrpc;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -70,6 +72,19 @@ class FailoverTest {
             assertEquals(Tally.range(1, total), Tally.totals(outputs));
             assertEquals(total, tally.getState("totals", "a", Long.class));
             Peers.eventually(() -> Tally.range(0, 15).stream().mapToInt(key -> hops(counters, key)).sum() == 0);
+        }
+    }
+
+    @Test
+    void aWriteWaitsForTheOnlyPeerToRestart(@TempDir Path directory) {
+        try (Peers peers = new Peers(directory, 1); var grid = peers.client().connect()) {
+            var map = grid.getOrCreateMap("counters", Codec.LONG, Codec.LONG);
+            map.increment(1L, 1);
+            peers.kill(0);
+            assertThrows(UnavailableException.class, grid.withTimeout(Duration.ofMillis(100))::mapNames);
+            var sum = Peers.inBackground(() -> map.increment(1L, 1));
+            peers.start(0);
+            assertEquals(2, sum.join());
         }
     }
 

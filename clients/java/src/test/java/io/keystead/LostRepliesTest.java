@@ -1,8 +1,11 @@
 package io.keystead;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.keystead.v1.ClusterGrpc;
+import io.keystead.v1.DropMapRequest;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -91,6 +94,16 @@ class LostRepliesTest extends OnePeer {
             writer.set(Thread.currentThread());
             return List.of(failedIncrement(), failedIncrement());
         }, () -> direct.get("a") == 1, () -> writer.get().interrupt()));
+    }
+
+    @Test
+    void theRetryOfADropSucceeds() {
+        // dropMap would wait for its look-up while the proxy is muted.
+        var request = DropMapRequest.newBuilder().setName(name).setId(map.format.descriptor().getId()).build();
+        assertDoesNotThrow(() -> losingReply(() -> {
+            map.transport.remove(ClusterGrpc.getDropMapMethod(), request);
+            return null;
+        }, () -> !grid.mapNames().contains(name), proxy::cut));
     }
 
     @Test

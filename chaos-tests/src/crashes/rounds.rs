@@ -6,7 +6,7 @@ use super::full;
 use super::grid::{GUEST, Grid};
 use super::load::Load;
 use super::moving::Mover;
-use super::points::{PLAN, Planned};
+use super::points::{How, PLAN, Planned};
 use super::poll_budget::PollBudget;
 use super::process::Death;
 use super::provoke;
@@ -91,8 +91,12 @@ async fn moving_round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: 
             row.findings.extend((!row.amid).then(|| "nothing moved when the peer died".to_owned()));
             return row;
         }
-        // After the same number of hits, the crash would fall into the same pause between two moves.
-        planned.skip /= 2;
+        planned.skip = match planned.how {
+            // The first hits of a move can come before a poll has shown it.
+            How::Moves => planned.skip + 1,
+            // After the same number of hits, the crash would fall into the same pause between two moves.
+            _ => planned.skip / 2,
+        };
     }
 }
 

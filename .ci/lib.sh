@@ -139,6 +139,10 @@ install_package() {
   command -v "$1" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends "$2"; }
 }
 
+install_java() {
+  install_package javac default-jdk-headless && install_package mvn maven
+}
+
 # DuckDB is the oracle of seeded tests, so its version is fixed.
 install_python_packages() {
   local venv=target/ci-python

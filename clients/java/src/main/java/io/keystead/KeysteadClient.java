@@ -78,7 +78,7 @@ public final class KeysteadClient implements AutoCloseable {
     /**
      * Runs a function as a strictly serializable transaction over any maps, and returns its result. It runs again
      * whenever an entry that it has read has changed, so it should have no other effects. If it throws, nothing is
-     * written.
+     * written. A run that is repeated may have seen entries of different moments, and its exception is dropped.
      *
      * @throws ConflictException if it still conflicts at the timeout, or after 1,000 runs
      */

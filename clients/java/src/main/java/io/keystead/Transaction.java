@@ -82,23 +82,24 @@ public final class Transaction {
         for (int run = 0; run < MAX_RUNS; run++) {
             Transaction transaction = new Transaction(transport);
             T result = null;
-            RuntimeException thrown = null;
+            boolean isStale = false;
             try {
                 result = function.apply(transaction);
             } catch (OutcomeUnknownException | UnavailableException error) {
                 // Stale reads cannot cause these, and another run could repeat a write outside the transaction.
                 throw error;
-            } catch (RuntimeException error) {
+            } catch (Exception | AssertionError error) {
                 // It may stem from reads of different moments, so it counts only if they are still current.
-                thrown = error;
+                // A function in another JVM language can also throw a checked exception.
                 transaction.written.clear();
+                if (transaction.commit()) {
+                    throw error;
+                }
+                isStale = true;
             } finally {
                 transaction.owner = null;
             }
-            if (transaction.commit()) {
-                if (thrown != null) {
-                    throw thrown;
-                }
+            if (!isStale && transaction.commit()) {
                 return result;
             }
             if (deadline.hasPassed()) {

@@ -32,6 +32,26 @@ class TransactionsTest extends OnePeer {
     }
 
     @Test
+    void aFailedAssertionCountsOnlyIfItsReadsWereConsistent() {
+        var map = numbers(grid);
+        map.putAll(Map.of("{t}a", 10L, "{t}b", 0L));
+        AtomicInteger runs = new AtomicInteger();
+        grid.runInTransaction(transaction -> {
+            long first = transaction.get(map, "{t}a");
+            if (runs.incrementAndGet() == 1) {
+                map.putAll(Map.of("{t}a", 0L, "{t}b", 10L));
+            }
+            assertEquals(10, first + transaction.get(map, "{t}b"));
+        });
+        assertEquals(2, runs.get());
+        assertThrows(AssertionError.class, () -> grid.runInTransaction(transaction -> {
+            transaction.put(map, "c", 1L);
+            assertEquals(transaction.get(map, "{t}a"), transaction.get(map, "{t}b"));
+        }));
+        assertEquals(2, map.size());
+    }
+
+    @Test
     void misuseWritesNothing() {
         var map = numbers(grid);
         fails("KS1005", () -> grid.runInTransaction(transaction -> {

@@ -1,15 +1,21 @@
 package io.keystead;
 
+import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import com.fasterxml.jackson.annotation.JsonFormat;
 import com.fasterxml.jackson.core.type.TypeReference;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.google.protobuf.ByteString;
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.sql.Timestamp;
 import java.time.Instant;
+import java.time.LocalDate;
+import java.time.LocalDateTime;
+import java.time.LocalTime;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -21,6 +27,11 @@ class CodecTest {
 
     record Rich(long big, BigDecimal price, Instant at, UUID id, float ratio, Optional<String> note,
             Map<Integer, List<Item>> nested) { }
+
+    record Shaped(@JsonFormat(shape = JsonFormat.Shape.STRING) long id,
+            @JsonFormat(shape = JsonFormat.Shape.STRING) double ratio,
+            @JsonFormat(shape = JsonFormat.Shape.NUMBER) boolean paid,
+            @JsonFormat(pattern = "dd.MM.yyyy") LocalDate day, List<Byte> levels, Integer missing) { }
 
     private static ByteString hex(String digits) {
         return ByteString.fromHex(digits);
@@ -58,6 +69,42 @@ class CodecTest {
             assertThrows(ConflictException.class, () -> Codec.json(type).decode(Text.encode(text)), text);
             assertThrows(ConflictException.class, () -> Codec.msgpack(type).decode(packed), text);
         });
+    }
+
+    @Test
+    void aConversionThatChangesAValueIsRefused() {
+        Map<String, Class<?>> cases = Map.of("7", boolean.class, "\"\"", Integer.class, "\"null\"", BigDecimal.class,
+                "\" \"", Instant.class, "\"200\"", byte.class, "[200]", Byte[].class, "\"1e300\"", float.class,
+                "\"9007199254740993\"", Double.class, "\"2025-01-02T03:04:05\"", LocalTime.class);
+        assertAll(cases.keySet().stream().map(text -> () -> {
+            ByteString packed = Msgpack.encode(Json.decode(Text.encode(text), JsonNode.class));
+            assertThrows(ConflictException.class, () -> Codec.json(cases.get(text)).decode(Text.encode(text)), text);
+            assertThrows(ConflictException.class, () -> Codec.msgpack(cases.get(text)).decode(packed), text);
+        }));
+    }
+
+    @Test
+    void annotatedFormsSurvive() {
+        Shaped value = new Shaped(Long.MAX_VALUE, 0.1, true, LocalDate.of(2025, 1, 2), List.of((byte) -1), null);
+        for (Codec<Shaped> codec : List.of(Codec.json(Shaped.class), Codec.msgpack(Shaped.class))) {
+            assertEquals(value, codec.decode(codec.encode(value)));
+        }
+    }
+
+    @Test
+    void aTimestampIsADateOnlyAtMidnight() {
+        LocalDateTime day = LocalDateTime.of(2025, 1, 2, 0, 0);
+        var columns = List.of(new Column("day", "TIMESTAMP(6)"), new Column("seen", "TIMESTAMP(6)"));
+        Row row = new Row(Row.Kind.INSERT, columns, List.of(day, day.plusHours(23)));
+        assertEquals(day.toLocalDate(), row.get("day", LocalDate.class));
+        assertEquals(day.plusHours(23), row.get("seen", LocalDateTime.class));
+        assertThrows(ConflictException.class, () -> row.get("seen", LocalDate.class));
+    }
+
+    @Test
+    void aJdbcTimestampIsNotCutToMilliseconds() {
+        var row = Map.of("seen", Timestamp.from(Instant.ofEpochSecond(1, 6000)));
+        assertThrows(InvalidRequestException.class, () -> SqlValues.row(row), () -> SqlValues.row(row).toStringUtf8());
     }
 
     @Test

@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import get_type_hints
 
 import pytest
 from peers import TIMEOUT, Peers
@@ -97,3 +98,22 @@ def test_malformed_endpoints_are_refused(endpoints: str) -> None:
     with pytest.raises(keystead.InvalidRequestError, match="HOST:PORT") as failed:
         keystead.connect(endpoints)
     assert "secret" not in str(failed.value)
+
+
+def test_records_are_pickled_under_their_released_names() -> None:
+    modules = {
+        keystead.maps: "Entry HasRevision HasValue Presence",
+        keystead.pipelines: "PipelineInfo Stage",
+        keystead.sql: "Column Row",
+        keystead.subscriptions: "Output",
+        keystead.watches: "Change",
+    }
+    for module, names in modules.items():
+        for name in names.split():
+            kind = getattr(module, name)
+            assert pickle.dumps(kind, 0).startswith(f"c{module.__name__}\n{name}\n".encode())
+            get_type_hints(kind)  # Looks names up in that module.
+
+
+def test_a_released_import_still_works() -> None:
+    assert keystead.pipelines.KeysteadError is keystead.KeysteadError

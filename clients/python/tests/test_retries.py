@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from peers import TIMEOUT, Peers, Proxy, eventually, free_addresses
+from peers import TIMEOUT, Peers, Proxy, eventually, free_addresses, lose_reply
 
 import keystead
 from keystead import ABSENT, INT, MSGPACK, TEXT, Client, Pipeline
 from keystead import _pb as pb
-from keystead._failure import AttemptError
+from keystead._failure import AttemptError, from_message, lost
 
 T = TypeVar("T")
 
@@ -221,3 +221,51 @@ def test_closing_leaves_a_write_in_flight_in_doubt(grid: Client, proxied: Client
         proxied.close()
     assert isinstance(writing.exception(), keystead.InvalidRequestError)
     assert isinstance(writing.exception(), keystead.OutcomeUnknownError)
+
+
+def test_closing_as_a_retry_begins_leaves_the_write_in_doubt(proxied: Client) -> None:
+    addresses = []
+
+    def attempt(address: str, seconds: float) -> None:
+        addresses.append(address)
+        if len(addresses) == 1:
+            raise lost("the reply was lost", address)
+        proxied.close()
+        proxied._transport.channels.call(address, "Cluster/Time", pb.TimeRequest(), pb.TimeReply, seconds)
+
+    with pytest.raises(keystead.OutcomeUnknownError, match="closed"):
+        proxied._transport.retry(attempt, changes=True)
+
+
+def test_a_drop_whose_reply_is_lost_succeeds(proxied: Client, name: str) -> None:
+    proxied.create_map(name, TEXT, INT)
+    lose_reply(proxied, "Cluster/DropMap")
+    assert proxied.drop_map(name) and not proxied.drop_map(name)
+
+
+@pytest.mark.parametrize(("code", "retry"), [("KS3013", pb.RETRY_OTHER_PEER), ("KS2005", pb.RETRY_SAME_PEER)])
+def test_a_change_of_users_is_not_resent_after_the_peers_own_retries(proxied: Client, code: str, retry: int) -> None:
+    failures = [from_message(pb.Error(code=code, retry=retry))]
+
+    def call(_address: str, method: str, _request: object, reply: type[T], _seconds: float) -> T:
+        if method == "Access/CreateToken" and failures:
+            raise failures.pop()
+        return reply()
+
+    proxied._transport.channels.call = call
+    with pytest.raises(keystead.OutcomeUnknownError):
+        proxied.users.create_token("anna")
+
+
+def test_a_drop_succeeds_after_the_grid_has_forgotten_the_map(proxied: Client, name: str) -> None:
+    proxied.create_map(name, TEXT, INT)
+    send = proxied._transport.channels.call
+    failures = [lost("the reply was lost", "peer"), from_message(pb.Error(code="KS2001", retry=pb.RETRY_NEVER))]
+
+    def call(address: str, method: str, *rest: object) -> object:
+        if method == "Cluster/DropMap":
+            raise failures.pop(0)
+        return send(address, method, *rest)
+
+    proxied._transport.channels.call = call
+    assert proxied.drop_map(name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import queue
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Generic
 
@@ -12,16 +13,28 @@ import grpc
 from google.protobuf.message import Message
 
 from keystead._dialing import OPTIONS, READ_AHEAD, Dialer, Metadata, Reply, serialize
-from keystead._failure import AttemptError, from_call
+from keystead._failure import UNREACHABLE, AttemptError, from_call
+
+CONNECT_SECONDS = 0.05
+"""How long a call waits for a connection to a peer that was unreachable."""
 
 
 class Channels(Dialer[grpc.Channel]):
+    def __init__(
+        self,
+        credentials: grpc.ChannelCredentials | None,
+        authorization: str | None,
+        is_confidential: Callable[[str], bool],
+    ) -> None:
+        super().__init__(credentials, authorization, is_confidential)
+        self._unreachable: set[str] = set()
+
     def call(self, address: str, method: str, request: Message, reply: type[Reply], seconds: float) -> Reply:
         try:
             send = self._channel(address).unary_unary(f"/keystead.v1.{method}", serialize, reply.FromString)
             return send(request, timeout=seconds, metadata=self._metadata)
         except grpc.RpcError as error:
-            raise from_call(error, address, tls=self._credentials is not None) from None
+            raise self._failure(error, address) from None
         except ValueError:
             self.check_usable()  # Another thread may have closed the channel.
             raise
@@ -31,7 +44,7 @@ class Channels(Dialer[grpc.Channel]):
     ) -> Stream[Reply]:
         try:
             send = self._channel(address).unary_stream(f"/keystead.v1.{method}", serialize, reply.FromString)
-            return Stream(send(request, metadata=self._metadata + metadata), address, tls=self._credentials is not None)
+            return Stream(send(request, metadata=self._metadata + metadata), address, self._failure)
         except ValueError:
             self.check_usable()
             raise
@@ -39,6 +52,22 @@ class Channels(Dialer[grpc.Channel]):
     def close(self) -> None:
         for channel in self._take_all():
             channel.close()
+
+    def _channel(self, address: str) -> grpc.Channel:
+        channel = super()._channel(address)
+        if address in self._unreachable:
+            self._unreachable.discard(address)
+            # grpcio 1.62 advances a reconnection only while a call waits, or else so rarely that it times out.
+            with suppress(grpc.RpcError):
+                check: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary("/grpc.health.v1.Health/Check")
+                check(b"", timeout=CONNECT_SECONDS, wait_for_ready=True)
+        return channel
+
+    def _failure(self, error: grpc.RpcError, address: str) -> AttemptError:
+        failure = from_call(error, address, tls=self._credentials is not None)
+        if failure.error.code == UNREACHABLE and not failure.in_doubt:
+            self._unreachable.add(address)
+        return failure
 
     def _dial(self, target: str) -> grpc.Channel:
         if self._credentials is None:
@@ -49,10 +78,12 @@ class Channels(Dialer[grpc.Channel]):
 class Stream(Generic[Reply]):
     """A streaming call. A thread reads it, because gRPC's iterator cannot wait with a timeout."""
 
-    def __init__(self, call: grpc._CallIterator[Reply], address: str, *, tls: bool) -> None:
+    def __init__(
+        self, call: grpc._CallIterator[Reply], address: str, failure: Callable[[grpc.RpcError, str], AttemptError]
+    ) -> None:
         self.address = address
         self._call = call
-        self._tls = tls
+        self._failure = failure
         self._process = os.getpid()
         self._room = threading.Semaphore(READ_AHEAD)
         self._queue: queue.SimpleQueue[Reply | AttemptError | None] = queue.SimpleQueue()
@@ -85,6 +116,6 @@ class Stream(Generic[Reply]):
                 self._queue.put(message)
                 self._room.acquire()
         except grpc.RpcError as error:
-            self._queue.put(from_call(error, self.address, tls=self._tls))
+            self._queue.put(self._failure(error, self.address))
         finally:
             self._queue.put(None)

@@ -62,8 +62,11 @@ class Dialer(ABC, Generic[Channel]):
         self._closed = False
 
     def bind(self, grid: str) -> None:
-        """Makes peers of other grids refuse this client's calls."""
-        self._metadata += (("keystead-grid", grid),)
+        """Makes peers of other grids refuse this client's calls. Only the first grid counts."""
+        with self._lock:
+            # The id is all zeros until the peer's grid has formed.
+            if grid.strip("0") and "keystead-grid" not in dict(self._metadata):
+                self._metadata += (("keystead-grid", grid),)
 
     def check_usable(self) -> None:
         """Call this before taking any lock: a forked child may have inherited it while it was held."""

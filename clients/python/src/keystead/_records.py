@@ -168,3 +168,13 @@ class TableChange:
     key: str | None
     row: dict[str, Any]
     token: str | None
+
+
+# Pickles name a class by its module, and other versions must be able to load them. `typing.get_type_hints` looks there
+# too, so each of these modules has the names that the annotations use.
+Presence.__module__ = HasValue.__module__ = HasRevision.__module__ = Entry.__module__ = "keystead.maps"
+Change.__module__ = "keystead.watches"
+Output.__module__ = "keystead.subscriptions"
+PipelineInfo.__module__ = Stage.__module__ = "keystead.pipelines"
+Column.__module__ = Row.__module__ = "keystead.sql"
+TableChange.__module__ = "keystead.tables"

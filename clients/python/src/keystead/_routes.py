@@ -57,6 +57,10 @@ class Routes:
     def peers(self) -> list[str]:
         return self._peers
 
+    @property
+    def has_placement(self) -> bool:
+        return bool(self._leaders)
+
     def partition_of(self, slot: int) -> int:
         return bisect.bisect_right(self._first_slots, slot) - 1
 
@@ -64,11 +68,15 @@ class Routes:
         """Merges a placement. The higher term wins, because the peer that sent it may lag."""
         with self._lock:
             leaders = [(part.term, part.leader) for part in placement.partitions]
-            for at, known in enumerate(self._leaders[: len(leaders)]):
+            first_slots = [part.first_slot for part in placement.partitions]
+            # The upper half of a term counts the splits and merges.
+            if not leaders or (self._leaders and leaders[0][0] >> 32 < self._leaders[0][0] >> 32):
+                return
+            for at, known in enumerate(self._leaders if first_slots == self._first_slots else ()):
                 if known[0] > leaders[at][0] or (known[0] == leaders[at][0] and not leaders[at][1]):
                     leaders[at] = known
             self._leaders = leaders
-            self._first_slots = [part.first_slot for part in placement.partitions]
+            self._first_slots = first_slots
             usable = [leader for _, leader in leaders if self._may_use(leader)]
             self._peers = list(dict.fromkeys(self._endpoints + usable))
 

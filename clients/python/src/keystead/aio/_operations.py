@@ -21,6 +21,9 @@ OnProgress = Callable[[str], None] | None
 FORGOTTEN_SECONDS = 15.0
 """A peer forgets work on a backup that it is not asked about for this long."""
 
+# A peer retries a change of the metadata whose outcome is unknown, and reports only the last error.
+_AFTER_OWN_RETRIES = {"KS2005", "KS3013"}
+
 
 async def once(
     transport: Transport, method: str, request: Message, reply: type[Reply], *, has_secret: bool = False
@@ -37,7 +40,7 @@ async def once(
         try:
             return await channels.call(address, method, request, reply, deadline - time.monotonic() + GRACE_SECONDS)
         except AttemptError as failure:
-            if failure.in_doubt:
+            if failure.in_doubt or failure.error.code in _AFTER_OWN_RETRIES:
                 raise unknown_outcome(failure.error) from None
             raise
 

@@ -38,28 +38,35 @@ async def submit(
 async def broadcast(transport: Transport, name: str, payload: object, codec: Codec[Any]) -> dict[int, Any]:
     request = pb.BroadcastRequest(name=name, payload=_payload(payload, codec))
     deadline = transport.deadline()
+    # The answers of partitions that have split or merged since stay: no successor runs the task for their slots.
     answers: dict[int, pb.Payload] = {}
+    ever_failed: set[int] = set()
 
     async def attempt(address: str, _: float) -> None:
         seconds = deadline - time.monotonic()
         request.options.deadline_ms = milliseconds(seconds)
         request.options.stamp.CopyFrom(stamps(0))
-        errors, partitions = [], None
+        failed, named, partitions = {}, set(), 1
         async with aclosing(
             _replies(transport, address, "Tasks/Broadcast", request, pb.BroadcastReply, seconds)
         ) as replies:
             async for reply in replies:
                 partitions = reply.of
+                named.add(reply.partition)
                 if reply.HasField("answer"):
                     answers[reply.partition] = reply.answer
-                elif reply.partition not in answers:
-                    errors.append(from_message(reply.error))
-        if errors:
+                else:
+                    failed[reply.partition] = from_message(reply.error)
+                    ever_failed.add(reply.partition)
+        is_complete = len(named) >= partitions
+        # If a partition has retired without an answer, its successor's earlier answer may be for other slots only.
+        has_gap = is_complete and bool(ever_failed - named - answers.keys())
+        if errors := [error for partition, error in failed.items() if has_gap or partition not in answers]:
             failure = min(errors, key=lambda error: error.retry)
             # Partitions that are done stay done, so giving up later must not claim that nothing was written.
             failure.in_doubt = bool(answers) or any(error.in_doubt for error in errors)
             raise failure
-        if len(answers) != partitions:
+        if not is_complete:
             raise lost("the peer ended the broadcast before all partitions had answered", address)
 
     async with transport.stamps(1, deadline) as stamps:

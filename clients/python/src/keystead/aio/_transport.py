@@ -28,7 +28,7 @@ from keystead._routes import Routes
 from keystead._sessions import GridClock, Sessions, Stamps
 from keystead.aio import _runtime
 from keystead.aio._channels import Channels
-from keystead.errors import InvalidRequestError, KeysteadError, OutcomeUnknownError
+from keystead.errors import InvalidRequestError, KeysteadError, NotFoundError, OutcomeUnknownError
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -114,8 +114,12 @@ class Transport:
         changes: bool = False,
         deadline: float | None = None,
         stamp: Callable[[], pb.SessionStamp] | None = None,
+        missing_ok: bool = False,
     ) -> Reply:
-        """Sends a request that is safe to repeat until it is answered. `changes`: it is not a read."""
+        """Sends a request that is safe to repeat until it is answered. `changes`: it is not a read.
+
+        With `missing_ok`, NotFoundError counts as an empty reply: it answers the retry of a removal that succeeded.
+        """
 
         async def attempt(address: str, seconds: float) -> Reply:
             if stamp is not None:
@@ -124,10 +128,15 @@ class Transport:
             limited = limited if isinstance(limited, pb.RequestOptions) else request
             if hasattr(limited, "deadline_ms"):
                 limited.deadline_ms = milliseconds(seconds)
-            answer = await self.channels.call(address, method, request, reply, seconds + GRACE_SECONDS)
+            try:
+                answer = await self.channels.call(address, method, request, reply, seconds + GRACE_SECONDS)
+            except AttemptError as failure:
+                if missing_ok and isinstance(failure.error, NotFoundError):
+                    return reply()
+                raise
             if served := getattr(answer, "served", None):
                 self._clock.observe(served.time)
-                if slot is not None and served.hops:
+                if (slot is not None and served.hops) or not self.routes.has_placement:
                     await self._refresh_routes(address)
             return answer
 
@@ -172,10 +181,7 @@ class Transport:
         untrusted: set[str] = set()
         best: KeysteadError | None = None
         while True:
-            try:
-                self.channels.check_usable()
-            except InvalidRequestError as error:
-                raise ClosedInDoubtError.of(error) if in_doubt else error from None
+            self._check_usable(in_doubt=in_doubt)
             address, started = self.routes.choose(slot, hint=hint, avoid=avoid), time.monotonic()
             is_patient = started < self._patient_until.get(address, 0.0)
             seconds = deadline - started if is_patient else min(allowed, deadline - started)
@@ -183,6 +189,9 @@ class Transport:
                 return await attempt(address, max(seconds, MIN_BACKOFF_SECONDS))
             except AttemptError as error:
                 failure = error
+            except InvalidRequestError:
+                self._check_usable(in_doubt=in_doubt)  # Another thread may have closed the client since.
+                raise
             except asyncio.CancelledError:
                 # Otherwise callers who allow less than an attempt's time would never leave a frozen peer.
                 if time.monotonic() - started >= SUSPECT_SECONDS:
@@ -214,6 +223,12 @@ class Transport:
             if failure.move and slot is not None:
                 await self._refresh_routes(self.routes.choose(avoid=address))
 
+    def _check_usable(self, *, in_doubt: bool) -> None:
+        try:
+            self.channels.check_usable()
+        except InvalidRequestError as error:
+            raise ClosedInDoubtError.of(error) if in_doubt else error from None
+
     async def _refresh_routes(self, address: str) -> None:
         if self._refresh.is_due():
             # Stale routes only cost a hop.
@@ -222,6 +237,7 @@ class Transport:
                 placement = await self.channels.call(
                     address, "Cluster/Placement", request, pb.PlacementReply, GRACE_SECONDS
                 )
+                self.channels.bind(placement.grid)
                 self.routes.update(placement)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Literal, TypeVar, overload
 
@@ -183,8 +182,7 @@ class Client:
             return False
         # With the id, a delayed attempt cannot drop a later map of the same name.
         request = pb.DropMapRequest(name=name, id=found.id)
-        with suppress(NotFoundError):  # The answer to the retry of an attempt that succeeded.
-            await self._transport.call("Cluster/DropMap", request, pb.DropMapReply, changes=True)
+        await self._transport.call("Cluster/DropMap", request, pb.DropMapReply, changes=True, missing_ok=True)
         return True
 
     async def atomically(self, function: Callable[[transactions.Transaction], Awaitable[T]]) -> T:

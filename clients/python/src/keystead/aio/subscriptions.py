@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections import deque
+from typing import Any as Any  # For the annotations of Output.
 
 from keystead import _pb as pb
 from keystead._records import Output as Output

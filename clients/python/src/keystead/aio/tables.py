@@ -7,6 +7,7 @@ import json
 import time
 from collections import deque
 from collections.abc import Iterable
+from typing import Any as Any  # For the annotations of TableChange.
 
 from keystead import _pb as pb
 from keystead._records import Operation as Operation

@@ -15,7 +15,10 @@ final class Broadcast {
     private final Transport transport;
     private final BroadcastRequest.Builder request;
     private final Deadline deadline;
+    /** Those of partitions that have split or merged since stay: no successor runs the task for their slots. */
     private final Map<Integer, Payload> answers = new HashMap<>();
+    /** The partitions that have only ever failed. */
+    private final Set<Integer> unanswered = new HashSet<>();
     private boolean inDoubt;
 
     Broadcast(Transport transport, BroadcastRequest.Builder request) {
@@ -43,26 +46,35 @@ final class Broadcast {
         Set<Integer> named = new HashSet<>();
         int partitions = 1;
         Failure worst = null;
+        Failure afterAnswer = null;
         for (BroadcastReply reply = replies.next(until); reply != null; reply = replies.next(until)) {
             partitions = reply.getOf();
             named.add(reply.getPartition());
             if (reply.hasAnswer()) {
                 answers.put(reply.getPartition(), reply.getAnswer());
-            } else if (!answers.containsKey(reply.getPartition())) {
+                unanswered.remove(reply.getPartition());
+            } else if (answers.containsKey(reply.getPartition())) {
+                afterAnswer = worse(afterAnswer, Failure.of(reply.getError()));
+            } else {
+                unanswered.add(reply.getPartition());
                 Failure failure = Failure.of(reply.getError());
                 inDoubt |= failure.inDoubt || failure.error.code().equals(Errors.TOO_LARGE);
-                if (worst == null || failure.advice == Failure.Advice.STOP) {
-                    worst = failure;
-                }
+                worst = worse(worst, failure);
             }
         }
         if (named.size() < partitions) {
             throw Failure.lost("the peer ended the broadcast before all partitions had answered", replies.address);
         }
+        // If a partition has retired without an answer, its successor's earlier answer may be for other slots only.
+        if (afterAnswer != null && !named.containsAll(unanswered)) {
+            worst = worse(worst, afterAnswer);
+        }
         if (worst != null) {
             throw worst;
         }
-        // The others have been split or merged since an earlier attempt.
-        answers.keySet().retainAll(named);
+    }
+
+    private static Failure worse(Failure known, Failure next) {
+        return known == null || next.advice == Failure.Advice.STOP ? next : known;
     }
 }

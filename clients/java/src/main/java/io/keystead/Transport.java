@@ -43,14 +43,14 @@ record Transport(Connection connection, Duration timeout) {
 
     /** As {@link #ask}, for a change that is safe to repeat without a stamp. */
     <Q, R> R change(MethodDescriptor<Q, R> method, IntFunction<Q> request) {
-        return retry(true, (address, millis) -> channels().call(address, method, request.apply(millis), millis));
+        return retry(true, (address, millis) -> attemptChange(address, method, request.apply(millis), millis));
     }
 
     /** Removes something. Not finding it is a success, because that answers the retry of an attempt that succeeded. */
     <Q> void remove(MethodDescriptor<Q, ?> method, Q request) {
         retry(true, (address, millis) -> {
             try {
-                return channels().call(address, method, request, millis);
+                return attemptChange(address, method, request, millis);
             } catch (Failure failure) {
                 if (failure.error instanceof NotFoundException) {
                     return null;
@@ -91,5 +91,15 @@ record Transport(Connection connection, Duration timeout) {
             }
             return reply;
         });
+    }
+
+    private <Q, R> R attemptChange(String address, MethodDescriptor<Q, R> method, Q request, int millis)
+            throws Failure {
+        try {
+            return channels().call(address, method, request, millis);
+        } catch (Failure failure) {
+            // A peer retries a change of the metadata whose outcome is unknown, and reports only the last error.
+            throw failure.error.code().equals("KS2005") ? failure.doubted() : failure;
+        }
     }
 }

@@ -11,6 +11,9 @@ from peers import TIMEOUT, Peers, Proxy
 
 import keystead
 
+# One for all tests: gRPC ends a cancelled call later, and reports an error to the next loop if its own is closed.
+LOOP = asyncio.new_event_loop()
+
 
 def pytest_configure() -> None:
     # The developer's own endpoint and credentials must not reach the tests.
@@ -18,9 +21,13 @@ def pytest_configure() -> None:
         del os.environ[variable]
 
 
+def pytest_unconfigure() -> None:
+    LOOP.close()
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Runs an `async def` test, which also fails if the loop reports an error."""
+    """Runs an `async def` test, which also fails if the loop reports an error or a task never ends."""
     if not inspect.iscoroutinefunction(test := pyfuncitem.obj):
         return None
     reported = []
@@ -29,8 +36,11 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context))
         arguments = {name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters}
         await asyncio.wait_for(test(**arguments), 2 * TIMEOUT)
+        if others := asyncio.all_tasks() - {asyncio.current_task()}:
+            _, pending = await asyncio.wait(others, timeout=TIMEOUT)
+            assert not pending
 
-    asyncio.run(run())
+    LOOP.run_until_complete(run())
     assert reported == []
     return True
 

@@ -166,7 +166,6 @@ async def test_a_cancelled_flush_counts_once(proxy: Proxy, tally: Pipeline) -> N
 
 
 async def test_closing_fails_other_tasks_without_cancelling_them(grid: Client, proxy: Proxy, name: str) -> None:
-    tasks = asyncio.all_tasks()
     client = await asyncio.create_task(connect_aio(proxy.address, discover=False))
     counters = await client.create_map(name, TEXT, INT)
     await counters.increment("a")
@@ -187,4 +186,4 @@ async def test_closing_fails_other_tasks_without_cancelling_them(grid: Client, p
         await writing
     with pytest.raises(keystead.InvalidRequestError, match="closed"):
         await reading
-    assert asyncio.all_tasks() == tasks
+    assert "keystead-stream" not in {task.get_name() for task in asyncio.all_tasks()}

@@ -119,10 +119,12 @@ impl Kind {
                 // Clients work only a fifth of the time.
                 (shape.partitions, shape.clients) = (dice.between(6, 10) as u32, 6);
                 (shape.park_after_ms, shape.naps) = (dice.between(50, 300), true);
-                shape.calm_ms = END_OF_A_PAUSE_MS;
+                // Leaders are balanced about three seconds after a join, which wakes their partitions.
+                let joins_early = shape.starts_ms.iter().any(|start| (1..=CYCLE_MS).contains(start));
+                shape.calm_ms = END_OF_A_PAUSE_MS + if joins_early { CYCLE_MS } else { 0 };
                 // The moves of a join would keep partitions awake until the first fault.
                 for start in shape.starts_ms.iter_mut().filter(|start| **start > CYCLE_MS) {
-                    *start = END_OF_A_PAUSE_MS.max(*start);
+                    *start = shape.calm_ms.max(*start);
                 }
             }
         }

@@ -158,7 +158,8 @@ impl Campaign {
         let mut known = self.known();
         let Some((_, node)) = now.leader else {
             known.contact.voted = Some(Instant::now());
-            known.leaderless_terms += 1;
+            // The first term often begins before the other replicas exist, so it is no sign of slow elections.
+            known.leaderless_terms += u32::from(now.term > 1);
             return;
         };
         let silence = known.contact.heard.map(|at| at.elapsed().as_millis() as u64);

@@ -378,6 +378,17 @@ mod tests {
         assert!(!campaign.known().is_leader_suspected);
     }
 
+    #[test]
+    fn the_first_term_does_not_count_towards_the_backoff() {
+        let campaign = Campaign::new(Arc::default());
+        let leaderless = |term| Leadership { term, ..Leadership::default() };
+        let counts = [1, 2, 3].map(|term| {
+            campaign.led(GroupId(1), leaderless(term - 1), leaderless(term));
+            campaign.known().leaderless_terms
+        });
+        assert_eq!(counts, [0, 1, 2]);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_leader_names_one_successor_at_a_time() {
         let campaign = Campaign::new(Arc::default());

@@ -116,6 +116,12 @@ impl Inherited {
         self.tables.iter().any(|table| table.sessions.is_past(session, number) && table.slots.contains(slot_of(job)))
     }
 
+    /// Whether a write may have run in an ancestor whose table is deleted. A reply of this partition's own rules that
+    /// out, except for a broadcast, which may have run here for some slots only.
+    fn may_have_forgotten(&self, op: &Operation, first_sent: HybridTime, has_reply: bool) -> bool {
+        first_sent <= self.forgotten && (!has_reply || matches!(op, Operation::Basic(Op::PartitionTask { .. })))
+    }
+
     fn outcome(&self, view: &View, stamp: &SessionStamp, slots: SlotRange) -> Option<Result<ReplyBody>> {
         self.tables.iter().filter(|table| table.slots.overlaps(slots)).find_map(|table| table.outcome(view, stamp))
     }
@@ -164,7 +170,7 @@ impl Run {
         };
         let is_forgotten = || {
             let has_reply = matches!(self.sessions.admit(stamp, Slot(0)), Admission::Kept(_) | Admission::Now(_));
-            stamp.first_sent <= inherited.forgotten && !has_reply
+            inherited.may_have_forgotten(&job.request.op, stamp.first_sent, has_reply)
         };
         outcome.or_else(|| is_forgotten().then(|| Err(stamps::not_admitted(stamp, false))))
     }
@@ -209,5 +215,23 @@ fn keep_unwritten(job: &mut BoxedJob, outcomes: &[Option<Result<ReplyBody>>]) {
     // The predecessor is that of the first entry.
     if outcomes.first().is_some_and(Option::is_some) {
         job.request.stamp.iter_mut().for_each(|stamp| stamp.previous = None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keystead_base::types::{TaskPayload, ValueCodec};
+
+    #[test]
+    fn an_old_broadcast_is_refused_although_it_has_a_reply() {
+        let inherited = Inherited { forgotten: HybridTime(10), ..Inherited::default() };
+        let payload = TaskPayload { codec: ValueCodec::Json, data: "null".into() };
+        let broadcast = Op::PartitionTask { name: "count".into(), slots: (Slot(0), Slot(9)), payload, id: 0 }.into();
+        let other = Op::Get { map: "m".into(), key: "k".into() }.into();
+        assert!(inherited.may_have_forgotten(&broadcast, HybridTime(10), true));
+        assert!(!inherited.may_have_forgotten(&broadcast, HybridTime(11), true));
+        assert!(!inherited.may_have_forgotten(&other, HybridTime(10), true));
+        assert!(inherited.may_have_forgotten(&other, HybridTime(10), false));
     }
 }

@@ -71,6 +71,16 @@ struct Run {
     history: RefCell<Vec<Appending>>,
     marks: Cell<u64>,
     working: Cell<usize>,
+    deaths: Cell<usize>,
+}
+
+/// Counts a death when a peer's process drops it.
+struct Alive(Rc<Run>);
+
+impl Drop for Alive {
+    fn drop(&mut self) {
+        self.0.deaths.update(|deaths| deaths + 1);
+    }
 }
 
 pub(super) fn run(seed: u64) -> Vec<Violation> {
@@ -87,8 +97,8 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
     let mut simulation = Simulation::new(seed, AT_MOST);
     let endpoints: Vec<String> = shape.names().iter().map(|name| shape::address(&simulation, name)).collect();
     let given = || (shape.clone(), endpoints.clone(), records.clone());
-    let (history, marks) = Default::default();
-    let run = Rc::new(Run { seed, records: records.clone(), history, marks, working: CLIENTS.into() });
+    let (history, marks, deaths) = Default::default();
+    let run = Rc::new(Run { seed, records: records.clone(), history, marks, working: CLIENTS.into(), deaths });
     for name in shape.names() {
         let run = run.clone();
         let ((shape, endpoints, records), register) =
@@ -96,7 +106,8 @@ pub(super) fn run(seed: u64) -> Vec<Violation> {
         simulation.machine(&name, move |life| {
             let scans = scans::run(run.clone(), life.name.clone(), life.number).then(|()| future::pending::<()>());
             let peer = peer::run_with(life, shape.clone(), endpoints.clone(), records.clone(), register);
-            future::select(Box::pin(peer), Box::pin(scans)).map(drop)
+            let alive = Alive(run.clone());
+            future::select(Box::pin(peer), Box::pin(scans)).map(move |_| drop(alive))
         });
     }
     super::repartition::start(&mut simulation, (seed, QUIET_FROM), &shape, &endpoints, &records);
@@ -155,7 +166,7 @@ impl Run {
         let (appends, reads) = match kind {
             0..3 => (Vec::new(), client.get(map, key).await.map(|stored| vec![(lists[0], marks(stored))])),
             3 => (Vec::new(), read_all(client, &lists).await),
-            10 => (Vec::new(), read_snapshot(client).await),
+            10 => (Vec::new(), read_snapshot(client, &self.deaths).await),
             4 => (vec![lists[0]], client.submit(TASK, key, &(mark, &lists[..1])).await),
             // It only reads the last list, which allows write skew.
             5 | 6 => {
@@ -221,12 +232,16 @@ async fn read_all(client: &Client, lists: &[usize]) -> Result<Reads> {
     }
 }
 
-async fn read_snapshot(client: &Client) -> Result<Reads> {
-    let reading = client.scan_snapshot(&MAPS, "").await?.try_collect();
+async fn read_snapshot(client: &Client, deaths: &Cell<usize>) -> Result<Reads> {
+    let deaths_before = deaths.get();
+    let mut reading = client.scan_snapshot(&MAPS, "").await?.try_collect();
     // Simulated clients send no pings. All workers can share one snapshot, and would wait 40 s if its peer lost power.
     let limit = QUIET_FROM.checked_sub(trace::now()).map_or(AT_MOST, |faulty| faulty + FAILED_PING);
-    let silent = |_| Error::new(Code::PeerUnreachable, "a scan that began during the faults has not ended");
-    let entries: Vec<_> = timeout(limit, reading).await.map_err(silent)??;
+    let entries: Vec<_> = match timeout(limit, &mut reading).await {
+        Ok(entries) => entries?,
+        Err(_) if deaths.get() == deaths_before => reading.await?,
+        Err(_) => return Err(Error::new(Code::PeerUnreachable, "a peer died during a scan that has not ended")),
+    };
     tally::operations("snapshots checked", 1);
     let find = |(map, key): (&str, String)| entries.iter().find(|it| it.0 == map && it.1 == key).map(|it| it.2.clone());
     Ok((0..ALL_LISTS).map(|list| (list, marks(find(place(list))))).collect())

@@ -8,6 +8,7 @@ use crate::operations::user_code::{EntryPosition, Page, SlotView, TaskCall, Task
 use crate::state::expiry::expires_at;
 use crate::{View, rows};
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::Outcome;
 use keystead_base::types::{MapDescriptor, MapId, ReplyBody, Slot, StoredValue};
@@ -89,7 +90,10 @@ impl TaskPlan {
             let view =
                 view.ok_or_else(|| Error::new(Code::NoLeader, "the leader of the task's partition has changed"))?;
             let slots = Arc::new(Slots { own: self.call.slot, view, fetched, missing: Mutex::default() });
-            let outcome = self.runner.run(slots.clone(), vec![TaskCall { now_ms, ..self.call.clone() }]).await.pop();
+            // Its slots are locked already. A slow call is detached so that it leaves its thread to other tasks.
+            let calls = vec![TaskCall { now_ms, ..self.call.clone() }];
+            let mut ran = self.runner.run_until_slow(slots.clone(), calls, &[true]).await;
+            let outcome = OptionFuture::from(ran.slow).await.or(ran.outcomes.pop());
             let outcome = outcome.ok_or_else(|| Error::internal("a task has no outcome"))?;
             let missing = std::mem::take(&mut *guard(&slots.missing));
             if !missing.is_empty() {

@@ -17,6 +17,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Tasks", &["task", "broadcast", "scatter", "word-count", "top-k", "job", "jobs", "cancel"]),
+    ("Your own code", &["deploy", "app"]),
     ("Inspect the grid", &["members", "partitions", "explain", "doctor"]),
     ("Change the grid", &["rebalance", "repartition", "drain", "remove", "recover"]),
     ("Copy data", &["export", "import", "backup", "restore"]),

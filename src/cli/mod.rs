@@ -92,8 +92,17 @@ fn usage(message: &str) -> String {
     format!("keystead: {}: {message}", Code::InvalidConfig)
 }
 
-/// Prints the error on standard error as one line of text or JSON. Returns the exit status for its code.
+/// Prints the error on standard error as one line of text or JSON, and a worker's stack trace below the text. Returns
+/// the exit status for its code.
 fn failed(error: &Error, json: bool) -> u8 {
+    let is_from_worker = !json && matches!(error.code, Code::TaskFailed | Code::TaskPanicked);
+    if let Some((what, trace)) = error.what.split_once(keystead_workers::TRACE_HEADING).filter(|_| is_from_worker) {
+        let status = failed(&Error { what: what.to_owned(), ..error.clone() }, json);
+        for line in trace.replace('\t', "  ").lines() {
+            drop(writeln!(std::io::stderr(), "  {}", render::escape::text(line)));
+        }
+        return status;
+    }
     let line = match json {
         true => render::escape::json(&render::output::error(error).to_string()),
         false => format!("keystead: {}", render::escape::text(&error.to_string().replace(['\n', '\r'], " "))),

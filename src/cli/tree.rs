@@ -6,8 +6,8 @@ use super::commands::security::{cert, token, user};
 #[cfg(feature = "sql")]
 use super::commands::sql;
 use super::commands::{
-    bench, commit, compute, doctor, entries, grid, jobs, maps, movement, pipeline, rebalance, recover, scan, scan_args,
-    start, task, transfer, watch,
+    apps, bench, commit, compute, doctor, entries, grid, jobs, maps, movement, pipeline, rebalance, recover, scan,
+    scan_args, start, task, transfer, watch,
 };
 use super::remote::{Remote, RemoteGroup};
 use super::{args, completions, demo, dev};
@@ -92,6 +92,11 @@ pub(crate) enum Command {
     Jobs(Remote<args::JobsArgs>),
     /// Cancel a submission by its id
     Cancel(Remote<args::CancelArgs>),
+    /// Store a Python file or wheel in the grid; every peer then runs its tasks
+    Deploy(Remote<apps::DeployArgs>),
+    /// List, roll back and remove apps, and show their workers' output
+    #[command(after_help = "Example:\n  keystead app list")]
+    App(RemoteGroup<apps::AppCommand>),
     /// List the grid's members
     Members(Remote<args::MembersArgs>),
     /// List the partitions: leader, replicas, progress
@@ -171,6 +176,8 @@ impl Command {
             Self::Job(given) => running(jobs::job(&given.args, &given.security, out)),
             Self::Jobs(given) => running(jobs::jobs(&given.args, &given.security, out)),
             Self::Cancel(given) => running(compute::cancel(&given.args, &given.security, out)),
+            Self::Deploy(given) => running(apps::deploy(&given.args, &given.security, out)),
+            Self::App(given) => running(apps::app(&given.args, &given.security, out)),
             Self::Members(given) => running(grid::members(&given.args, &given.security, out)),
             Self::Partitions(given) => running(grid::partitions(&given.args, &given.security, out)),
             Self::Explain(given) => running(grid::explain(&given.args, &given.security, out)),

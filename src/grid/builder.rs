@@ -45,6 +45,7 @@ pub struct GridBuilder {
     pub(super) tls: super::tls::Setup,
     pub(super) http_hosts: Vec<String>,
     pub(super) audit_log: Option<PathBuf>,
+    pub(super) workers: keystead_workers::Options,
 }
 
 impl Default for GridBuilder {
@@ -66,6 +67,7 @@ impl Default for GridBuilder {
             tls: super::tls::Setup::default(),
             http_hosts: Vec::new(),
             audit_log: None,
+            workers: Default::default(),
         }
     }
 }
@@ -313,6 +315,8 @@ impl GridBuilder {
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
         let ports = self.tls.install(ports)?;
         let sql = self.sql.install(&ports, &mut registry, &mut kinds)?;
+        let workers = keystead_workers::Hub::new(self.workers, self.config.limits.clone(), registry.names());
+        registry.set_external(workers.clone());
         let registry = Arc::new(registry);
         let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
         let http = super::http::bind(&*ports.network, &self.config, self.http_hosts).await?;
@@ -342,7 +346,8 @@ impl GridBuilder {
         let mut services = crate::net::grpc::Routes::default();
         let routes = |node: Arc<Node>| {
             node.access.configure(access);
-            api::routes_with_pipelines(node.clone(), node.pipelines.clone(), sql.attach(&node, &limits), &limits)
+            let more = workers.attach(&node, sql.attach(&node, &limits));
+            api::routes_with_pipelines(node.clone(), node.pipelines.clone(), more, &limits)
                 .inspect(|routes| services = routes.clone())
         };
         let (partitions_given, savepoints) = (self.partitions_given, self.savepoints);

@@ -10,6 +10,7 @@ mod no_sql;
 #[cfg(feature = "sql")]
 pub mod sql;
 mod tls;
+mod workers;
 
 pub use builder::GridBuilder;
 #[cfg(not(feature = "sql"))]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// The crates of a peer, top to bottom: each depends only on those in later rows. The other crates depend on none of
 /// these.
 const LAYERS: &[&[&str]] = &[
-    &["api", "sql-host"],
+    &["api", "sql-host", "workers"],
     &["node"],
     &["runtime"],
     &["partition", "client"],
@@ -31,7 +31,7 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("fjall", &["crates/storage/src/backend"]),
     ("fail", &["crates/base/src/failpoint"]),
     ("hashring", &["crates/meta/src/ring"]),
-    ("tonic", &["crates/api", "crates/client", "crates/net", "crates/wire", "crates/sql-host"]),
+    ("tonic", &["crates/api", "crates/client", "crates/net", "crates/wire", "crates/sql-host", "crates/workers"]),
     ("axum", &["crates/api"]),
     ("prometheus_client", &["crates/node"]),
     ("keystead_sql", &["crates/sql-host", "src"]),

@@ -44,7 +44,7 @@ impl ReadyHealth {
     fn knows(&self, name: &str) -> bool {
         KNOWN.contains(&name)
             || self.has_pipelines
-                && (name == "keystead.v1.Pipelines"
+                && (matches!(name, "keystead.v1.Pipelines" | "keystead.v1.Workers" | "keystead.v1.Apps")
                     || cfg!(feature = "sql") && matches!(name, "keystead.v1.Sql" | "keystead.v1.Tables"))
     }
 }

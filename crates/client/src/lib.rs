@@ -10,6 +10,7 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 mod admission;
+mod apps;
 mod atomic;
 mod cluster;
 mod compute;

@@ -19,6 +19,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use v1::apps_client::AppsClient;
 use v1::cluster_client::ClusterClient;
 use v1::partitioning_client::PartitioningClient;
 
@@ -204,6 +205,10 @@ impl Peers {
 
     pub(super) async fn cluster(&self, peer: &Peer) -> Result<ClusterClient<GridChannel>> {
         Ok(ClusterClient::new(self.line(peer).await?).max_decoding_message_size(self.max_message_bytes))
+    }
+
+    pub(super) async fn apps(&self, peer: &Peer) -> Result<AppsClient<GridChannel>> {
+        Ok(AppsClient::new(self.line(peer).await?).max_decoding_message_size(self.max_message_bytes))
     }
 
     pub(super) async fn partitioning(&self, peer: &Peer) -> Result<PartitioningClient<GridChannel>> {

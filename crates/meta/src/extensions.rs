@@ -13,6 +13,7 @@ pub struct Extensions {
     pub pipelines: Pipelines,
     /// The tables and views of SQL.
     pub catalog: Catalog,
+    pub apps: crate::apps::Apps,
     pub(super) users: Users,
     pub(super) partitions: crate::partitions::Table,
 }
@@ -22,6 +23,7 @@ impl Extensions {
     pub(super) fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         self.pipelines.set(key, revision, bytes)?;
         self.partitions.set(key, revision, bytes)?;
+        self.apps.set(key, revision, bytes)?;
         self.users.set(key, revision, bytes);
         self.catalog.set(key, revision, bytes)
     }

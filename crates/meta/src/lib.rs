@@ -13,6 +13,7 @@
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 
 pub mod access;
+pub mod apps;
 mod bootstrap;
 pub mod catalog;
 mod codec;

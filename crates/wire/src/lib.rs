@@ -32,6 +32,7 @@ mod values;
 pub mod view;
 mod watch;
 
+pub use admin::apps::{app_from_wire, app_list_from_wire, app_to_wire, worker_to_wire};
 pub use admin::doctor::{checkup_from_wire, checkup_to_wire};
 pub use admin::movement::{pause_from_wire, pause_to_wire, rebalance_from_wire, rebalance_to_wire};
 pub use admin::partitioning::{partitioning_from_wire, partitioning_to_wire};
@@ -77,7 +78,9 @@ pub use values::{
     ack_level_name, check_key, check_name, key_codec_from_wire, key_codec_to_wire, value_codec_from_wire,
     value_codec_to_wire,
 };
-pub use values::{stored_from_wire, stored_to_wire};
+pub use values::{
+    check_size, new_value, payload_from_wire, payload_to_wire, stored_from_wire, stored_to_wire, value_to_wire,
+};
 pub use watch::{
     local_entry_from_wire, local_entry_to_wire, watch_message_from_wire, watch_message_to_wire,
     watch_request_from_wire, watch_request_to_wire,

@@ -94,14 +94,16 @@ pub fn check_key(what: &str, key: &Bytes, limits: &Limits) -> Result<()> {
     check_size(what, key.len(), limits.max_key_bytes)
 }
 
-pub(super) fn check_size(what: &str, bytes: usize, limit: usize) -> Result<()> {
+#[doc(hidden)]
+pub fn check_size(what: &str, bytes: usize, limit: usize) -> Result<()> {
     if bytes <= limit {
         return Ok(());
     }
     Err(Error::new(Code::TooLarge, format!("the {what} has {bytes} bytes; the limit is {limit}")))
 }
 
-pub(super) fn value_to_wire(value: Value) -> v1::Value {
+#[doc(hidden)]
+pub fn value_to_wire(value: Value) -> v1::Value {
     v1::Value { codec: value_codec_to_wire(value.codec), schema: value.schema, data: value.data }
 }
 
@@ -110,7 +112,8 @@ pub(super) fn value_from_wire(value: v1::Value) -> Result<Value> {
 }
 
 /// Validates a value to write: it must be present, within the size limit and well-formed for a known codec.
-pub(super) fn new_value(value: Option<v1::Value>, limits: &Limits) -> Result<Value> {
+#[doc(hidden)]
+pub fn new_value(value: Option<v1::Value>, limits: &Limits) -> Result<Value> {
     let value = value_from_wire(value.ok_or_else(|| bad("the value is missing"))?)?;
     check_size("value", value.data.len(), limits.max_value_bytes)?;
     let fits = match value.codec {
@@ -139,11 +142,13 @@ pub fn stored_from_wire(stored: v1::StoredValue) -> Result<StoredValue> {
     Ok(StoredValue { revision: stored.revision, value: value_from_wire(value)?, expires_ms: stored.expires_ms })
 }
 
-pub(super) fn payload_to_wire(payload: TaskPayload) -> v1::Payload {
+#[doc(hidden)]
+pub fn payload_to_wire(payload: TaskPayload) -> v1::Payload {
     v1::Payload { codec: value_codec_to_wire(payload.codec), data: payload.data }
 }
 
-pub(super) fn payload_from_wire(payload: Option<v1::Payload>) -> Result<TaskPayload> {
+#[doc(hidden)]
+pub fn payload_from_wire(payload: Option<v1::Payload>) -> Result<TaskPayload> {
     let payload = payload.ok_or_else(|| bad("the payload is missing"))?;
     match value_codec_from_wire(payload.codec)? {
         codec @ (ValueCodec::Msgpack | ValueCodec::Json) => Ok(TaskPayload { codec, data: payload.data }),

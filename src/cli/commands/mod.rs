@@ -1,5 +1,6 @@
 //! The commands, a module for each noun.
 
+pub(crate) mod apps;
 pub(crate) mod bench;
 pub(crate) mod commit;
 pub(crate) mod compute;

@@ -13,7 +13,7 @@ use crate::cli::render::output;
 use crate::cli::signals::Signals;
 use crate::clock::{self, Instant, SystemThreads};
 use crate::config::{Listeners, NodeConfig, Options, Setting, Settings, gather_listeners, gather_log_limit};
-use crate::error::Result;
+use crate::error::{Code, Error, Result};
 use crate::grid::Grid;
 use crate::net::TcpFrom;
 use crate::node::{Ended, GridService, Ports};
@@ -110,6 +110,13 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &T
     }
     if let Some(file) = settings.get(crate::config::Setting::AuditLog) {
         builder = builder.audit_log(file);
+    }
+    if let Some(program) = settings.get(Setting::WorkerPython) {
+        builder = builder.worker_python(program);
+    }
+    if let Some(size) = settings.get(Setting::WorkerMemory) {
+        let invalid = |what| Error::new(Code::InvalidConfig, what).at("option worker_memory");
+        builder = builder.worker_memory(crate::config::parse_size(size).map_err(invalid)?);
     }
     builder = builder.http_hosts(settings.list(Setting::HttpHosts));
     let builder = tls::configure(builder, &settings)?;

@@ -9,7 +9,7 @@ mod parent;
 pub(super) use parent::exit_with_parent;
 
 use crate::clock::{self, Instant};
-use crate::config::{Listeners, Protocol};
+use crate::config::{Listeners, Protocol, Setting};
 use crate::error::{Code, Error, Result};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::fs::File;
@@ -58,6 +58,8 @@ pub(super) struct Peers {
     first_port: Option<u16>,
     peers: RwLock<Vec<Arc<Peer>>>,
     directory: Mutex<Option<TempDir>>,
+    /// Runs deployed apps.
+    python: Option<PathBuf>,
 }
 
 impl Peers {
@@ -66,11 +68,16 @@ impl Peers {
     /// # Errors
     /// `Internal` if no port is free, or the directory or a process cannot be created.
     pub(super) fn start() -> Result<Peers> {
-        Peers::serving(Vec::new(), None)
+        Peers::launch(Vec::new(), None, None)
     }
 
-    /// As [`Peers::start`], with a listener for each of these protocols on every peer.
+    /// As [`Peers::start`], with a listener for each of these protocols on every peer. They run deployed apps.
     pub(super) fn serving(protocols: Vec<Protocol>, first_port: Option<u16>) -> Result<Peers> {
+        let python = std::env::var_os(Setting::WorkerPython.variable()).unwrap_or("python3".into());
+        Peers::launch(protocols, first_port, Some(python.into()))
+    }
+
+    fn launch(protocols: Vec<Protocol>, first_port: Option<u16>, python: Option<PathBuf>) -> Result<Peers> {
         let directory =
             tempfile::Builder::new().prefix("keystead-peers-").tempdir().map_err(cannot("temporary directory"))?;
         let program = std::env::current_exe().map_err(cannot("own program file"))?;
@@ -85,6 +92,7 @@ impl Peers {
             seeds,
             protocols,
             first_port,
+            python,
             peers: RwLock::default(),
             directory: Mutex::new(Some(directory)),
         };
@@ -140,6 +148,7 @@ impl Peers {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KEYSTEAD_")) {
             command.env_remove(name);
         }
+        command.envs(self.python.iter().map(|python| (Setting::WorkerPython.variable(), python)));
         let child = command
             .args(["start", "--exit-with-parent", "--name", &peer.name, "--listen", &peer.address])
             .args(peer.listeners.iter().map(|(protocol, address)| format!("--{}={address}", protocol.option())))

@@ -84,6 +84,13 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
         "Pipelines/ShowSavepoint" | "Pipelines/ListSavepoints" => (Grid(Admin), "savepoint.read"),
         "Pipelines/Backup" | "Snapshots/Backup" => (Grid(Admin), "backup"),
 
+        // A worker sees and writes any map for its callers.
+        "Workers/Serve" => (Grid(Admin), "app.serve"),
+        "Apps/Deploy" => (Grid(Admin), "app.deploy"),
+        "Apps/Activate" => (Grid(Admin), "app.activate"),
+        "Apps/Remove" => (Grid(Admin), "app.remove"),
+        "Apps/List" => (Grid(Read), "app.list"),
+
         "Sql/Execute" => (Named, "sql"),
         "Tables/Push" => (Named, "table.push"),
 

@@ -1,5 +1,5 @@
-//! The options for security and telemetry. They are read apart from [`Options`](super::Options), whose fields are
-//! fixed, with the same precedence of sources. Each value is validated by the part that uses it.
+//! The options for security, workers and telemetry. They are read apart from [`Options`](super::Options), whose fields
+//! are fixed, with the same precedence of sources. Each value is validated by the part that uses it.
 
 use super::sources::split_list;
 use crate::error::{Code, Error, Result};
@@ -16,13 +16,15 @@ pub enum Setting {
     AuditLog,
     AllowFiles,
     AllowUrls,
+    WorkerPython,
+    WorkerMemory,
     LogFormat,
     OtlpEndpoint,
     TraceRatio,
 }
 
 impl Setting {
-    pub const ALL: [Setting; 11] = [
+    pub const ALL: [Setting; 13] = [
         Setting::TlsCert,
         Setting::TlsKey,
         Setting::TlsCa,
@@ -31,6 +33,8 @@ impl Setting {
         Setting::AuditLog,
         Setting::AllowFiles,
         Setting::AllowUrls,
+        Setting::WorkerPython,
+        Setting::WorkerMemory,
         Setting::LogFormat,
         Setting::OtlpEndpoint,
         Setting::TraceRatio,
@@ -47,6 +51,8 @@ impl Setting {
             Setting::AuditLog => "audit_log",
             Setting::AllowFiles => "allow_files",
             Setting::AllowUrls => "allow_urls",
+            Setting::WorkerPython => "worker_python",
+            Setting::WorkerMemory => "worker_memory",
             Setting::LogFormat => "log_format",
             Setting::OtlpEndpoint => "otlp_endpoint",
             Setting::TraceRatio => "trace_ratio",

@@ -60,6 +60,7 @@ impl Collector for Readings {
 pub fn text(node: &Node) -> String {
     let mut plain = readings(node);
     plain.extend(node.doctor.readings());
+    plain.extend(node.doctor.worker_readings());
     let mut registry = Registry::with_prefix("keystead");
     let frames = node.network_stats().iter().map(|stats| (stats.kind, stats.frames_out, stats.bytes_out)).collect();
     registry.register_collector(Box::new(Readings { plain, frames }));

@@ -26,6 +26,8 @@ pub mod kind {
     pub const DOCTOR: u8 = 56;
     /// Requests a peer's counters for the console. A peer of release 0.1.0 answers `ProtocolMismatch`.
     pub const STATS: u8 = 57;
+    /// Requests the state of a peer's workers, with the output of the named app.
+    pub const WORKERS: u8 = 58;
     /// A long poll for the changes after the given positions.
     pub const WATCH: u8 = 44;
     /// The id of a cancelled task.

@@ -135,6 +135,7 @@ impl PeerCalls {
             kind::LEADER_PROBE => wire::encode(&self.parking.answer(&wire::decode::<Vec<_>>(&frame.payload)?)),
             kind::STATUS => wire::encode(&self.status.own_report(frame.payload.is_empty())),
             kind::DOCTOR => wire::encode(&self.doctor.report().await),
+            kind::WORKERS => wire::encode(&self.doctor.local_workers(&wire::decode::<String>(&frame.payload)?)),
             kind::STATS => wire::encode(&self.stats.report()),
             kind::MAP => wire::encode(&self.mapper.map(wire::decode(&frame.payload)?).await),
             kind::INVENTORY => wire::encode(&self.recover.inventory().await?),

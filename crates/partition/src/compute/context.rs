@@ -7,7 +7,7 @@ use crate::{EntryPosition, SlotView, TaskCall, TaskWrite};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    Schema, Slot, Value, ValueCodec, affinity_of, read_value, rewrite_value, slot_of, write_value,
+    MapDescriptor, Schema, Slot, Value, ValueCodec, affinity_of, read_value, rewrite_value, slot_of, write_value,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -66,6 +66,15 @@ impl<'a> TaskContext<'a> {
     /// This peer's replica of a replicated map, for reading outside the task's slot.
     pub fn replicated(&self, map: &str) -> Replicated<'a> {
         Replicated { view: self.view, map: map.to_owned() }
+    }
+
+    #[doc(hidden)]
+    pub fn descriptor(&self, map: &str) -> Option<MapDescriptor> {
+        self.view.descriptor(map)
+    }
+
+    pub(super) fn call(&self) -> &'a TaskCall {
+        self.call
     }
 
     pub(super) fn view(&self) -> &'a dyn SlotView {

@@ -32,7 +32,7 @@ pub use error::TaskError;
 pub use inside::{inside_task, refuse_inside_task};
 pub use job::{JobContext, JobGrid, JobIdentity, JobProgress, MAX_TEXT, cut};
 pub use partition_context::{Cursor, PartitionContext};
-pub use registry::SQL_STEP;
+pub use registry::{ExternalTasks, SQL_STEP};
 pub use registry::{Registry, RunningJob};
 pub use replicated::Replicated;
 pub use runner::{RunnerConfig, RunnerStats, ThreadPoolRunner};

@@ -6,6 +6,7 @@ use super::execute::panicked;
 use super::inside::InsideTaskGuard;
 use super::scatter::{AnyScatter, PartitionScan, Reduced, Scatter};
 use super::{JobContext, PartitionContext, TaskContext, TaskError, payload};
+use crate::TaskCall;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -13,7 +14,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::TaskPayload;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -72,11 +73,25 @@ pub(super) struct Entry {
     pub(super) example: String,
 }
 
+/// Keyed tasks that come and go while the peer runs: those of workers.
+pub trait ExternalTasks: Send + Sync {
+    /// Whether the grid knows the task, even if nothing can run it here now.
+    fn has(&self, task: &str) -> bool;
+
+    /// The names of all such tasks.
+    fn names(&self) -> Vec<String>;
+
+    /// Takes the place of a handler.
+    fn run(&self, context: &mut TaskContext<'_>, call: &TaskCall) -> Handled<TaskPayload>;
+}
+
 /// Named handlers. Filled before the node starts, then shared and never changed, so that what a
 /// peer advertises is what it can run.
 #[derive(Clone, Default)]
 pub struct Registry {
     entries: BTreeMap<String, Entry>,
+    /// With the entry that stands for each of them.
+    external: Option<(Arc<dyn ExternalTasks>, Entry)>,
 }
 
 impl Registry {
@@ -194,11 +209,25 @@ impl Registry {
 
     /// The names, sorted.
     pub fn names(&self) -> Vec<String> {
-        self.entries.keys().filter(|name| *name != SQL_STEP).cloned().collect()
+        let own = self.entries.keys().filter(|name| *name != SQL_STEP).cloned();
+        BTreeSet::from_iter(own.chain(self.external.iter().flat_map(|(tasks, _)| tasks.names()))).into_iter().collect()
+    }
+
+    /// Adds tasks for the names that have no handler here. They are no condition for leading.
+    #[doc(hidden)]
+    pub fn set_external(&mut self, tasks: Arc<dyn ExternalTasks>) {
+        let running = tasks.clone();
+        let run = move |context: &mut TaskContext<'_>, _: &Invocation<'_>| {
+            let call = context.call();
+            running.run(context, call)
+        };
+        self.external = Some((tasks, Entry { work: Work::Key(Arc::new(run)), example: String::new() }));
     }
 
     pub(super) fn entry(&self, name: &str) -> Result<&Entry> {
-        self.entries.get(name).ok_or_else(|| Error::new(Code::NoSuchTask, format!("there is no task \"{name}\"")))
+        let external = || self.external.as_ref().filter(|(tasks, _)| tasks.has(name)).map(|(_, entry)| entry);
+        let entry = self.entries.get(name).or_else(external);
+        entry.ok_or_else(|| Error::new(Code::NoSuchTask, format!("there is no task \"{name}\"")))
     }
 
     /// The handler of a task that runs in a partition's turn.

@@ -10,9 +10,11 @@ use crate::runtime::Runtime;
 use crate::savepoint::Folder;
 use futures::{StreamExt, TryFutureExt, stream};
 use keystead_base::error::{Code, Error, Result};
+use keystead_meta::MetaView;
+use keystead_meta::apps::App;
 use keystead_meta::pipelines::{PIPELINES_VERSION, PipelineRow, PipelineState, activate};
 use keystead_transactions::snapshots::Snapshots;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Runtime {
     pub(super) async fn create_backup(
@@ -33,6 +35,7 @@ impl Runtime {
         // Every member must know these messages. The version stays, since nothing new is stored in the grid.
         activate(&view, PIPELINES_VERSION)?;
 
+        let apps = deployed_apps(&view);
         let rows = view.extensions.pipelines.all().map(|each| each.row.clone());
         let rows: Vec<PipelineRow> = rows.filter(|row| !serves_a_client(row)).collect();
         let (pipelines, files) =
@@ -40,6 +43,10 @@ impl Runtime {
 
         cluster.refresh().await?;
         let view = cluster.view();
+        if deployed_apps(&view) != apps {
+            // The saved map may lack a file.
+            return Err(Error::new(Code::NotReady, "an app has changed during the backup").remedy("take it again"));
+        }
         let manifest = Manifest {
             id: id.to_owned(),
             created_ms: self.env.clock.unix_ms(),
@@ -47,6 +54,7 @@ impl Runtime {
             catalog: view.extensions.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect(),
             pipelines,
             files,
+            apps,
         };
         // Another request, or this one on a peer that was thought dead, may have finished first.
         let content = manifest.encode()?;
@@ -100,6 +108,11 @@ impl Runtime {
         }
         Ok((pipelines, files))
     }
+}
+
+fn deployed_apps(view: &MetaView) -> BTreeMap<String, App> {
+    let deployed = view.extensions.apps.all().filter(|(_, app)| app.active_version().is_some());
+    deployed.map(|(name, app)| (name.clone(), app.clone())).collect()
 }
 
 /// Whether it is a streaming SQL query, which ends with its client.

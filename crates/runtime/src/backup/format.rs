@@ -1,4 +1,4 @@
-//! The files of a backup, version 1.
+//! The files of a backup. It has version 2 if it has apps, which 0.1.1 would leave out, and else version 1.
 //!
 //! `_backup` is written last. It is the line `keystead-backup VERSION CHECKSUM` and then the [`Manifest`] as JSON. A
 //! data file is a sequence of rows: the row's key after its varint length, then 0 for a deleted row, or 1 and the value
@@ -8,6 +8,7 @@ use crate::savepoint::Folder;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::MapDescriptor;
+use keystead_meta::apps::App;
 use keystead_meta::pipelines::CheckpointsRow;
 use keystead_stream::engine::varint;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ pub(super) const DATA: &str = "maps";
 pub(super) const SAVEPOINTS: &str = "pipelines";
 const MAGIC: &str = "keystead-backup";
 const VERSION: &str = "1";
+const APPS_VERSION: &str = "2";
 
 /// A row's key, and its value unless it is deleted.
 pub(super) type Row = (Bytes, Option<Bytes>);
@@ -35,6 +37,9 @@ pub(super) struct Manifest {
     pub pipelines: Vec<SavedPipeline>,
     /// A later file overrides the rows of an earlier one.
     pub files: Vec<DataFile>,
+    /// The deployed apps. Their files are entries of a map.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub apps: BTreeMap<String, App>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,16 +64,17 @@ pub(super) struct DataFile {
 impl Manifest {
     pub fn encode(&self) -> Result<Bytes> {
         let json = serde_json::to_string(self).map_err(|error| Error::internal(error.to_string()))?;
-        Ok(format!("{MAGIC} {VERSION} {:016x}\n{json}", xxh3_64(json.as_bytes())).into())
+        let version = if self.apps.is_empty() { VERSION } else { APPS_VERSION };
+        Ok(format!("{MAGIC} {version} {:016x}\n{json}", xxh3_64(json.as_bytes())).into())
     }
 
     fn decode(bytes: &[u8]) -> Result<Manifest> {
         let (head, json) = str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n')).unwrap_or_default();
         match head.split(' ').collect::<Vec<_>>()[..] {
-            [MAGIC, VERSION, checksum] if checksum == format!("{:016x}", xxh3_64(json.as_bytes())) => {
+            [MAGIC, VERSION | APPS_VERSION, checksum] if checksum == format!("{:016x}", xxh3_64(json.as_bytes())) => {
                 serde_json::from_str(json).map_err(|_| damaged(MANIFEST))
             }
-            [MAGIC, version, ..] if version != VERSION && version.parse::<u32>().is_ok() => {
+            [MAGIC, version, ..] if ![VERSION, APPS_VERSION].contains(&version) && version.parse::<u32>().is_ok() => {
                 Err(Error::new(Code::UnknownFormat, format!("the backup has version {version}"))
                     .remedy("restore it with the release that made it, or a later one"))
             }
@@ -139,6 +145,16 @@ mod tests {
         let rows = vec![(Bytes::from("a"), Some(Bytes::from("vv"))), (Bytes::from("b"), None)];
         assert_eq!(&encode_rows(&rows)[..], b"\x01a\x01\x02vv\x01b\x00");
         assert_eq!(decode_rows(&encode_rows(&rows)), Some(rows));
+    }
+
+    #[test]
+    fn a_manifest_with_apps_has_version_2() {
+        let json = concat!(
+            r#"{"id":"x","created_ms":1,"maps":[],"catalog":{},"pipelines":[],"files":[],"#,
+            r#""apps":{"a":{"active":1,"tasks":["t"],"versions":[]}}}"#
+        );
+        let golden = format!("keystead-backup 2 {:016x}\n{json}", xxh3_64(json.as_bytes())).into_bytes();
+        assert_eq!(Manifest::decode(&golden).unwrap().encode().unwrap(), golden);
     }
 
     #[test]

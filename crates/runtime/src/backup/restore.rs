@@ -67,6 +67,9 @@ impl Runtime {
             begun.or_else(|error| marker_id().map(drop).ok_or(error))?;
         }
         self.restore_maps(url, &manifest, marker_id().ok_or_else(|| not_empty("entries"))?, activity).await?;
+        for (name, app) in &manifest.apps {
+            cluster.change(&|view: &MetaView| meta::apps::replace(view, name, Some(app.clone()))).await?;
+        }
         for (name, definition) in &manifest.catalog {
             cluster.change(&|view: &MetaView| meta::catalog::replace(view, name, None, Some(definition))).await?;
         }
@@ -90,6 +93,12 @@ impl Runtime {
             }
             if view.maps.keys().any(|name| name.starts_with(MARKER) && name != marker) {
                 return Err(not_empty("a part of another backup"));
+            }
+            for (name, app) in &manifest.apps {
+                if view.extensions.apps.get(name).is_some() {
+                    return Err(not_empty(&format!("an app {name}")));
+                }
+                meta::apps::replace(view, name, Some(app.clone()))?;
             }
             activate(view, PIPELINES_VERSION)
         };

@@ -1,5 +1,6 @@
-//! The messages of the calls that operators make: `doctor`, rebalancing and recovery.
+//! The messages of the calls that operators make: apps, `doctor`, rebalancing and recovery.
 
+pub(crate) mod apps;
 pub(crate) mod doctor;
 pub(crate) mod movement;
 pub(crate) mod partitioning;

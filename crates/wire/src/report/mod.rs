@@ -1,5 +1,6 @@
 //! The plain data that peers report and clients receive.
 
+mod apps;
 mod backups;
 mod cluster;
 mod compute;
@@ -10,6 +11,7 @@ mod rebalance;
 mod recovery;
 mod savepoints;
 
+pub use apps::*;
 pub use backups::*;
 pub use cluster::*;
 pub use compute::*;

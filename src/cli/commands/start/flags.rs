@@ -29,6 +29,7 @@ impl Start {
 }
 
 const SECURITY: &str = "Security";
+const WORKERS: &str = "Workers";
 const TELEMETRY: &str = "Telemetry";
 
 /// The flag, the name of its value, its heading and its help.
@@ -63,6 +64,13 @@ fn describe(setting: Setting) -> [&'static str; 4] {
             SECURITY,
             "Stores and servers that they may use, such as s3://bucket/path or kafka://host:9092 [same default]",
         ],
+        Setting::WorkerPython => [
+            "worker-python",
+            "PROGRAM",
+            WORKERS,
+            "Run the code that admins deploy with this Python [default: disabled]",
+        ],
+        Setting::WorkerMemory => ["worker-memory", "SIZE", WORKERS, "Memory of each deployed worker [default: 2GiB]"],
         Setting::LogFormat => ["log-format", "FORMAT", TELEMETRY, "text or json [default: text]"],
         Setting::OtlpEndpoint => {
             ["otlp-endpoint", "URL", TELEMETRY, "Export traces and metrics to this OTLP/gRPC collector"]

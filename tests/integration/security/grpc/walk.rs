@@ -157,6 +157,9 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         }
         "Pipelines/ListSavepoints" | "Pipelines/Backup" | "Snapshots/Backup" => one(ADMIN, Vec::new()),
 
+        "Workers/Serve" | "Apps/Deploy" | "Apps/Activate" | "Apps/Remove" => one(ADMIN, Vec::new()),
+        "Apps/List" => vec![(READ, Vec::new()), (ADMIN, message!(ListAppsRequest { log_of: "a" }))],
+
         "Sql/Execute" if cfg!(feature = "sql") => {
             one(Serves::UsersWithAGrant, message!(SqlRequest { script: "SHOW TABLES" }))
         }

@@ -7,6 +7,7 @@ mod history;
 mod observations;
 mod rules;
 mod stalls;
+mod workers;
 
 use super::clock_watch::ClockWatch;
 use crate::cluster::directory::Directory;
@@ -30,7 +31,7 @@ pub use keystead_wire::report::{BusyPartition, Checkup, Finding, PeerFigures, Se
 pub use observations::PeerReport;
 use observations::{Busy, GridObservations, MAX_LAGS, Ongoing, PartitionObservations, PeerObservations};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Timeout for a peer's report. A peer that does not respond becomes a finding.
@@ -56,6 +57,7 @@ pub struct Doctor {
     pub movement: Arc<Movement>,
     /// Connections to the other peers.
     pub transport: Arc<PeerTransport>,
+    pub workers: OnceLock<workers::WorkerSource>,
     tracker: ProblemTracker,
 }
 
@@ -68,7 +70,15 @@ impl Doctor {
         movement: Arc<Movement>,
         transport: Arc<PeerTransport>,
     ) -> Self {
-        Doctor { directory, hosting, clock, movement, transport, tracker: ProblemTracker::default() }
+        Doctor {
+            directory,
+            hosting,
+            clock,
+            movement,
+            transport,
+            workers: OnceLock::new(),
+            tracker: ProblemTracker::default(),
+        }
     }
 
     /// Samples the local replicas to track how long problems persist. Runs until the future is dropped.
@@ -131,6 +141,7 @@ impl Doctor {
             misplaced,
             stuck_moves,
             away: self.away(),
+            unserved_apps: self.unserved_apps(),
             slowness: self.directory.slowness().map(str::to_owned),
             relayed: self.transport.relayed(),
             rebuilding: self.directory.history(|history| history.is_rebuilding()),

@@ -64,6 +64,9 @@ pub struct PeerReport {
     /// The partitions that it leads in which a transaction has held a lock for long.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub locked: Vec<GroupId>,
+    /// Each app whose wanted version has no worker there, with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unserved_apps: Vec<(String, String)>,
 }
 
 /// Maximum number of lagging replicas in a report.

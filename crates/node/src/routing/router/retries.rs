@@ -87,11 +87,11 @@ impl Router {
             // Errors that only the session's owner can fix are returned to it immediately.
             let for_session_owner =
                 matches!(error.code, Code::ResendFrom | Code::SessionFull | Code::ClockAhead | Code::TaskNotCarried);
-            // The leader may not know the maps yet that the request names only inside.
+            // The leader may not know a worker's task yet, or the maps that the request names only inside.
             let names_maps =
                 request.op.is_task() || matches!(request.op, Operation::Transaction(_) | Operation::Redis(_));
-            let map_unknown = error.code == Code::NoSuchMap && names_maps;
-            if map_unknown && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
+            let is_unknown = matches!(error.code, Code::NoSuchMap | Code::NoSuchTask) && names_maps;
+            if is_unknown && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
                 caught_up = true;
                 self.catch_up().await.map_err(final_error)?;
                 continue;

@@ -33,6 +33,7 @@ const RULES: &[Rule] = &[
     peers::wrong_clock,
     peers::short_of_memory,
     peers::stuck_code,
+    peers::without_worker,
     peers::unfit,
     peers::slow,
     partitions::stalled,

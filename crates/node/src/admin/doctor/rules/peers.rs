@@ -180,3 +180,16 @@ pub(super) fn slow(observations: &GridObservations) -> Vec<Finding> {
     };
     observations.reports().filter_map(finding).collect()
 }
+
+pub(super) fn without_worker(observations: &GridObservations) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (peer, report) in observations.reports() {
+        for (app, why) in &report.unserved_apps {
+            let what = format!("app {app} has no worker of its current version on {}", peer.name);
+            let remedy =
+                format!("start its worker, or see `keystead app logs {app}`; `keystead app remove` ends an app");
+            findings.push(Finding::new(Severity::Warning, "no_worker", what, remedy).shown_by(why.clone()));
+        }
+    }
+    findings
+}

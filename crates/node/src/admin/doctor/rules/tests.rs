@@ -102,6 +102,14 @@ fn a_slow_peer_is_named_with_the_cause() {
 }
 
 #[test]
+fn an_app_without_a_worker_is_named_with_the_cause() {
+    let end = |observations: &mut GridObservations| {
+        report(observations, 2).unserved_apps = vec![("bank".to_owned(), "it crashed".to_owned())];
+    };
+    check("no worker", end, &[(Warning, "no_worker", &["app bank", "on n2", "it crashed"])]);
+}
+
+#[test]
 fn a_change_of_the_partition_count() {
     let begin = |observations: &mut GridObservations| {
         let state = &mut observations.partitioning;

@@ -1,0 +1,124 @@
+//! Connects a peer to its workers.
+
+use crate::app::LocalApp;
+use crate::link::unavailable;
+use crate::{deployed, service, tasks};
+use keystead_base::clock;
+use keystead_base::config::Limits;
+use keystead_base::error::{Code, Error, Result};
+use keystead_base::types::TaskPayload;
+use keystead_meta::apps::App;
+use keystead_node::Node;
+use keystead_partition::TaskCall;
+use keystead_partition::compute::{ExternalTasks, Handled, TaskContext};
+use keystead_wire::report::WorkerInfo;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock, Weak};
+use tonic::service::Routes;
+
+/// How a peer runs deployed apps.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Without an interpreter, it runs none.
+    pub python: Option<PathBuf>,
+    /// The resident memory at which a worker is replaced.
+    pub memory_bytes: u64,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options { python: None, memory_bytes: 2 << 30 }
+    }
+}
+
+pub struct Hub {
+    pub(crate) options: Options,
+    pub(crate) limits: Limits,
+    /// The tasks that are compiled into this peer.
+    pub(crate) compiled: Vec<String>,
+    node: OnceLock<Weak<Node>>,
+    apps: Mutex<BTreeMap<String, Arc<LocalApp>>>,
+}
+
+impl Hub {
+    pub fn new(options: Options, limits: Limits, compiled: Vec<String>) -> Arc<Self> {
+        Arc::new(Hub { options, limits, compiled, node: OnceLock::new(), apps: Mutex::default() })
+    }
+
+    /// Starts to run the node's deployed apps, and adds the services `Workers` and `Apps`.
+    pub fn attach(self: &Arc<Self>, node: &Arc<Node>, routes: Routes) -> Routes {
+        self.node.get_or_init(|| Arc::downgrade(node));
+        let hub = self.clone();
+        node.doctor.workers.get_or_init(|| Box::new(move |log_of| hub.report(log_of)));
+        if self.options.python.is_some() {
+            let supervised = deployed::supervise(self.clone(), node.directory.watch_view());
+            clock::spawn(node.stop.clone().run_until_cancelled_owned(supervised));
+        }
+        service::add(self.clone(), routes)
+    }
+
+    pub(crate) fn node(&self) -> Result<Arc<Node>> {
+        self.node.get().and_then(Weak::upgrade).ok_or_else(|| Error::new(Code::ShuttingDown, "the peer has stopped"))
+    }
+
+    pub(crate) fn local(&self, name: &str) -> Arc<LocalApp> {
+        let mut apps = self.apps.lock();
+        if let Some(app) = apps.get(name) {
+            return app.clone();
+        }
+        if let Ok(view) = self.node().map(|node| node.directory.view()) {
+            apps.retain(|name, app| view.extensions.apps.get(name).is_some() || Arc::strong_count(app) > 1);
+        }
+        apps.entry(name.to_owned()).or_default().clone()
+    }
+
+    fn info(&self, node: &Node, name: &str, app: &App) -> WorkerInfo {
+        let info = self.local(name).info(app.active);
+        let problem = match app.active {
+            0 if info.version.is_none() => "no worker is connected".to_owned(),
+            1.. if self.options.python.is_none() => "the peer was started without --worker-python".to_owned(),
+            _ => info.problem,
+        };
+        let hidden = app.tasks.iter().find(|task| self.compiled.contains(task));
+        let problem = hidden.map_or(problem, |task| format!("the peer runs its own task {task:?} instead"));
+        WorkerInfo { app: name.to_owned(), peer: node.settings.name.clone(), problem, ..info }
+    }
+
+    fn report(&self, log_of: &str) -> Vec<WorkerInfo> {
+        let Ok(node) = self.node() else { return Vec::new() };
+        let info = |(name, app): (&String, &App)| WorkerInfo {
+            log: if name == log_of { self.local(name).output() } else { Vec::new() },
+            ..self.info(&node, name, app)
+        };
+        node.directory.view().extensions.apps.all().map(info).collect()
+    }
+}
+
+impl ExternalTasks for Hub {
+    fn has(&self, task: &str) -> bool {
+        self.node().is_ok_and(|node| node.directory.view().extensions.apps.owner(task).is_some())
+    }
+
+    fn names(&self) -> Vec<String> {
+        let Ok(view) = self.node().map(|node| node.directory.view()) else { return Vec::new() };
+        view.extensions.apps.all().flat_map(|(_, app)| app.tasks.iter().cloned()).collect()
+    }
+
+    fn run(&self, context: &mut TaskContext<'_>, call: &TaskCall) -> Handled<TaskPayload> {
+        let view = self.node()?.directory.view();
+        let owner = view.extensions.apps.all().find(|(_, app)| app.tasks.contains(&call.name));
+        let (name, app) = owner.ok_or_else(|| Error::new(Code::NoSuchTask, "the task's app has been removed"))?;
+        let local = self.local(name);
+        let Some(link) = local.worker_for(&call.name) else {
+            let WorkerInfo { peer, problem, .. } = self.info(&*self.node()?, name, app);
+            let why = if problem.is_empty() { "none that has the task has connected yet" } else { &problem };
+            return Err(unavailable(format!("app {name} has no worker on peer {peer}: {why}")).into());
+        };
+        let began = clock::Instant::now();
+        let outcome = tasks::run(&link, &local.used_maps, context, call, &self.limits);
+        local.count_call(began.elapsed(), outcome.is_err());
+        local.losses.judge((&call.name, &call.key, &call.payload.data), outcome)
+    }
+}

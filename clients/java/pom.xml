@@ -21,6 +21,7 @@
     <!-- The series that gRPC depends on. -->
     <protobuf.version>3.25.9</protobuf.version>
     <jackson.version>2.21.9</jackson.version>
+    <examples.directory>${project.basedir}/../../examples/java</examples.directory>
   </properties>
 
   <dependencies>
@@ -151,6 +152,7 @@
           <includeTestSourceDirectory>true</includeTestSourceDirectory>
           <sourceDirectories>
             <directory>${project.build.sourceDirectory}</directory>
+            <directory>${examples.directory}</directory>
           </sourceDirectories>
         </configuration>
         <dependencies>
@@ -165,7 +167,7 @@
   </build>
 
   <profiles>
-    <!-- Checks sources and tests in one run of javac, which reads only the signatures of the generated code. -->
+    <!-- Checks all sources in one run of javac, which reads only the signatures of the generated code. -->
     <profile>
       <id>lint</id>
       <build>
@@ -179,6 +181,7 @@
               <compileSourceRoots>
                 <root>${project.build.sourceDirectory}</root>
                 <root>${project.build.testSourceDirectory}</root>
+                <root>${examples.directory}</root>
                 <root>${project.build.directory}/generated-sources/protobuf/java</root>
                 <root>${project.build.directory}/generated-sources/protobuf/grpc-java</root>
               </compileSourceRoots>

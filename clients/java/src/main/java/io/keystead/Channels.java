@@ -2,6 +2,7 @@ package io.keystead;
 
 import io.grpc.CallOptions;
 import io.grpc.ChannelCredentials;
+import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import io.grpc.Grpc;
@@ -70,17 +71,26 @@ final class Channels implements AutoCloseable {
     }
 
     private <Q, R> Replies<R> start(String address, MethodDescriptor<Q, R> method, Q request, CallOptions options) {
+        return new Replies<>(address, newCall(address, method, options), metadata(), request);
+    }
+
+    Metadata metadata() {
+        Metadata metadata = new Metadata();
+        headers.forEach(metadata::put);
+        return metadata;
+    }
+
+    /** A call that is still to be started, with {@link #metadata}. */
+    <Q, R> ClientCall<Q, R> newCall(String address, MethodDescriptor<Q, R> method, CallOptions options) {
         Link link = link(address);
         // gRPC's own backoff grows to two minutes, and a restarted peer would stay unused that long.
         if (link.channel().getState(false) == ConnectivityState.TRANSIENT_FAILURE && link.reconnects().isDue()) {
             link.channel().resetConnectBackoff();
         }
-        Metadata metadata = new Metadata();
-        headers.forEach(metadata::put);
         // Inside an application's gRPC handler, the call would otherwise end with that handler's request.
         Context previous = Context.ROOT.attach();
         try {
-            return new Replies<>(address, link.channel().newCall(method, options), metadata, request);
+            return link.channel().newCall(method, options);
         } finally {
             Context.ROOT.detach(previous);
         }

@@ -88,25 +88,46 @@ public final class ClientBuilder {
 
     /** Connects, and fails if no peer accepts the client within the timeout. */
     public KeysteadClient connect() {
+        return new KeysteadClient(open());
+    }
+
+    Transport open() {
         ChannelCredentials credentials = tls == null ? InsecureChannelCredentials.create() : tls.credentials();
         Connection connection = new Connection(new Channels(credentials, authorization), routes());
         try {
             Transport transport = new Transport(connection, timeout);
             connection.open(transport.deadline());
-            return new KeysteadClient(transport);
+            return transport;
         } catch (RuntimeException error) {
             connection.close();
             throw error;
         }
     }
 
-    Routes routes() {
+    static KeysteadException plaintext(String address) {
+        String remedy = "set tls(...), or allowPlaintext(true) if the network is trusted";
+        return Errors.of("KS1008", "the credentials would be sent in plaintext", remedy, address);
+    }
+
+    List<String> addresses() {
+        return endpoints;
+    }
+
+    boolean discovers() {
+        return discover;
+    }
+
+    /** The addresses to which the credentials may be sent. */
+    Predicate<String> safeAddresses() {
         boolean anywhere = authorization == null || tls != null || allowPlaintext;
-        Predicate<String> isSafe = peer -> Addresses.parse(peer) != null && (anywhere || Addresses.isLoopback(peer));
+        return peer -> Addresses.parse(peer) != null && (anywhere || Addresses.isLoopback(peer));
+    }
+
+    Routes routes() {
+        Predicate<String> isSafe = safeAddresses();
         for (String address : endpoints) {
             if (!isSafe.test(address)) {
-                String remedy = "set tls(...), or allowPlaintext(true) if the network is trusted";
-                throw Errors.of("KS1008", "the credentials would be sent in plaintext", remedy, address);
+                throw plaintext(address);
             }
         }
         return new Routes(endpoints, discover ? isSafe : peer -> false);

@@ -6,13 +6,17 @@ import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.databind.cfg.CoercionAction;
+import com.fasterxml.jackson.databind.cfg.CoercionInputShape;
 import com.fasterxml.jackson.databind.cfg.JsonNodeFeature;
 import com.fasterxml.jackson.databind.json.JsonMapper;
+import com.fasterxml.jackson.databind.type.LogicalType;
 import com.fasterxml.jackson.datatype.jdk8.Jdk8Module;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
 import com.google.protobuf.ByteString;
 import java.io.IOException;
 import java.lang.reflect.Type;
+import java.math.BigDecimal;
 
 /** Binds objects to JSON and to Jackson's trees, and refuses conversions that would change a value. */
 final class Json {
@@ -27,6 +31,7 @@ final class Json {
             .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
             .enable(DeserializationFeature.FAIL_ON_NUMBERS_FOR_ENUMS)
             .build();
+    private static final ObjectMapper STRICT = withoutCoercion(MAPPER.copy());
 
     private Json() { }
 
@@ -49,20 +54,55 @@ final class Json {
     }
 
     static <T> T decode(ByteString data, Type type) {
+        return decode(MAPPER, data, type);
+    }
+
+    static <T> T bind(JsonNode tree, Type type) {
+        return bind(MAPPER, MAPPER.treeAsTokens(tree), type);
+    }
+
+    /** Also refuses the conversions between text, numbers and booleans that would keep the value. */
+    static <T> T decodeStrictly(ByteString data, Type type) {
+        return decode(STRICT, data, type);
+    }
+
+    static <T> T bindStrictly(JsonNode tree, Type type) {
+        return bind(STRICT, STRICT.treeAsTokens(tree), type);
+    }
+
+    /** Loads Jackson and a type's strict reader, which would otherwise count against the time of a first call. */
+    static void prepare(Type type) {
+        STRICT.readerFor(STRICT.constructType(type));
+    }
+
+    private static ObjectMapper withoutCoercion(ObjectMapper mapper) {
+        refuse(mapper, LogicalType.Integer, CoercionInputShape.String);
+        refuse(mapper, LogicalType.Float, CoercionInputShape.String);
+        refuse(mapper, LogicalType.Boolean, CoercionInputShape.String, CoercionInputShape.Integer);
+        refuse(mapper, LogicalType.Textual,
+                CoercionInputShape.Integer, CoercionInputShape.Float, CoercionInputShape.Boolean);
+        // That is its form in MessagePack.
+        mapper.coercionConfigFor(BigDecimal.class).setCoercion(CoercionInputShape.String, CoercionAction.TryConvert);
+        return mapper;
+    }
+
+    private static void refuse(ObjectMapper mapper, LogicalType target, CoercionInputShape... shapes) {
+        for (CoercionInputShape shape : shapes) {
+            mapper.coercionConfigFor(target).setCoercion(shape, CoercionAction.Fail);
+        }
+    }
+
+    private static <T> T decode(ObjectMapper mapper, ByteString data, Type type) {
         try {
-            return bind(MAPPER.createParser(data.toByteArray()), type);
+            return bind(mapper, mapper.createParser(data.toByteArray()), type);
         } catch (IOException error) {
             throw Codec.unreadable(error.getMessage()).from(error);
         }
     }
 
-    static <T> T bind(JsonNode tree, Type type) {
-        return bind(MAPPER.treeAsTokens(tree), type);
-    }
-
-    private static <T> T bind(JsonParser source, Type type) {
+    private static <T> T bind(ObjectMapper mapper, JsonParser source, Type type) {
         try (JsonParser parser = new ExactNumbers(source)) {
-            return MAPPER.readerFor(MAPPER.constructType(type))
+            return mapper.readerFor(mapper.constructType(type))
                     .with(DeserializationFeature.FAIL_ON_TRAILING_TOKENS).readValue(parser);
         } catch (JsonProcessingException error) {
             // The message names the field; a position in the bytes would only be noise.

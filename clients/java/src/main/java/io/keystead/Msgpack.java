@@ -38,12 +38,16 @@ final class Msgpack {
     }
 
     static <T> T decode(ByteString data, Type type) {
+        return Json.bind(tree(data), type);
+    }
+
+    static JsonNode tree(ByteString data) {
         try (MessageUnpacker input = MessagePack.newDefaultUnpacker(data.toByteArray())) {
             JsonNode tree = new Msgpack(input, data.size()).read(0);
             if (input.hasNext()) {
                 throw Codec.unreadable("bytes follow its end");
             }
-            return Json.bind(tree, type);
+            return tree;
         } catch (IOException | MessagePackException error) {
             throw Codec.unreadable(error.toString()).from(error);
         }

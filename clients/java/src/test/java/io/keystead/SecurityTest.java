@@ -71,6 +71,25 @@ class SecurityTest {
     }
 
     @Test
+    void aWorkerNeedsTheRoleAdminForAsLongAsItRuns() {
+        var echo = Worker.builder("echo").task("echo", String.class, (context, text) -> text);
+        peers.command("user", "create", "clerk", "--grant=read:map:stock", "--no-password");
+        var clerk = peers.client().tls(tls).token(peers.command("token", "create", "clerk"));
+        assertThrowsExactly(DeniedException.class, () -> echo.start(clerk));
+        assertThrowsExactly(DeniedException.class, () -> echo.start(clerk.discover(false)));
+
+        var admin = peers.client().tls(tls).token(peers.command("token", "create", "admin"));
+        JsonNode listed = Json.decode(Text.encode(peers.command("token", "list", "admin", "--json")), JsonNode.class);
+        // The sidecar asks for no members, so only its stream can tell it.
+        try (var grid = admin.connect(); var all = echo.start(admin); var sidecar = echo.start(admin.discover(false))) {
+            assertEquals("hi", grid.tasks().execute("echo", "a", "hi", String.class));
+            peers.command("token", "revoke", listed.at("/tokens/0/id").asText());
+            assertThrows(AuthenticationException.class, all::await);
+            assertThrows(AuthenticationException.class, sidecar::await);
+        }
+    }
+
+    @Test
     void wrongCredentialsAndPlaintextAreRefused() {
         for (var client : List.of(peers.client(), peers.client().token("x"), peers.client().password("shop", "x"))) {
             assertFalse(assertThrows(AuthenticationException.class, client.tls(tls)::connect).remedy().isEmpty());

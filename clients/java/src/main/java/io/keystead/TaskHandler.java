@@ -1,0 +1,86 @@
+package io.keystead;
+
+import io.keystead.v1.FromWorker;
+import io.keystead.v1.Payload;
+import io.keystead.v1.TaskEffects;
+import io.keystead.v1.ValueCodec;
+import io.keystead.v1.WorkerFailure;
+import io.keystead.v1.WorkerFailureKind;
+import java.io.PrintWriter;
+import java.io.StringWriter;
+import java.lang.reflect.Type;
+import java.util.Objects;
+
+/** A task's function with the type of its payload. */
+record TaskHandler<P>(Type type, TaskFunction<P, ?> function) {
+    private static final int MAX_TEXT_CHARS = 16_384;
+
+    /** Runs a call, and returns the message that ends it. */
+    FromWorker run(long call, TaskState state) {
+        var reply = FromWorker.newBuilder().setCall(call);
+        try {
+            P payload;
+            try {
+                payload = decode(state.task.getPayload());
+            } catch (KeysteadException error) {
+                return reply.setFailure(
+                        failure(WorkerFailureKind.WORKER_FAILURE_KIND_PAYLOAD, error.code(), error.cause())).build();
+            }
+            FromWorker message = reply.setEffects(effects(state, payload)).build();
+            WorkerStream.requireFit(message.getSerializedSize());
+            return message;
+        } catch (Throwable error) {
+            return reply.setFailure(describe(error, state)).build();
+        }
+    }
+
+    private P decode(Payload payload) {
+        P decoded = switch (payload.getCodec()) {
+            case VALUE_CODEC_JSON -> Json.decodeStrictly(payload.getData(), type);
+            case VALUE_CODEC_MSGPACK -> Json.bindStrictly(Msgpack.tree(payload.getData()), type);
+            default -> throw Errors.tooNew("the payload's encoding");
+        };
+        if (decoded == null && type != Void.class && type != Object.class) {
+            throw Codec.unreadable("it is null, and the task takes a " + type.getTypeName());
+        }
+        return decoded;
+    }
+
+    private TaskEffects.Builder effects(TaskState state, P payload) throws Exception {
+        ValueCodec codec = state.task.getPayload().getCodec();
+        var answer = Payload.newBuilder().setCodec(codec);
+        try {
+            Object result = function.run(new TaskContext(state), payload);
+            answer.setData(codec == ValueCodec.VALUE_CODEC_JSON ? Json.encode(result) : Msgpack.encode(result));
+        } finally {
+            state.end();
+        }
+        return TaskEffects.newBuilder().setResult(answer).addAllWrites(state.changes());
+    }
+
+    private static WorkerFailure.Builder describe(Throwable error, TaskState state) {
+        if (error instanceof TaskRefusal refusal) {
+            return failure(WorkerFailureKind.WORKER_FAILURE_KIND_APPLICATION, refusal.code(), refusal.getMessage());
+        }
+        if (error instanceof KeysteadException read && state.isReadError(read)) {
+            return failure(WorkerFailureKind.WORKER_FAILURE_KIND_READ, read.code(), read.cause());
+        }
+        StringWriter trace = new StringWriter();
+        error.printStackTrace(new PrintWriter(trace));
+        // The peer keeps little of a trace, and already has the type and the message that it starts with.
+        String head = error + System.lineSeparator();
+        String frames = trace.toString().substring(trace.toString().startsWith(head) ? head.length() : 0);
+        String name = error.getClass().getName();
+        return failure(WorkerFailureKind.WORKER_FAILURE_KIND_UNSPECIFIED, name, error.getMessage())
+                .setTrace(cut(frames));
+    }
+
+    private static WorkerFailure.Builder failure(WorkerFailureKind kind, String code, String message) {
+        return WorkerFailure.newBuilder().setKind(kind).setCode(cut(code))
+                .setMessage(cut(Objects.requireNonNullElse(message, "")));
+    }
+
+    private static String cut(String text) {
+        return text.substring(0, Math.min(text.length(), MAX_TEXT_CHARS));
+    }
+}

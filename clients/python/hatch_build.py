@@ -29,6 +29,7 @@ FILES = [
     "snapshots",
     "access",
     "partitioning",
+    "workers",
 ]
 
 # RpcStatus and RpcDetail are the parts of google.rpc.Status and google.protobuf.Any that carry an error.

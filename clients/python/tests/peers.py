@@ -4,10 +4,11 @@ import asyncio
 import os
 import socket
 import subprocess
+import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -22,12 +23,12 @@ PARTITIONS = 4
 BINARY = os.path.abspath(os.environ.get("KEYSTEAD") or Path(__file__).parents[3] / "target/debug/keystead")
 
 
-def eventually(probe: Callable[[], T]) -> T:
+def eventually(probe: Callable[[], T], pause: float = 0.02) -> T:
     """Polls until the probe's result is true."""
     until = time.monotonic() + TIMEOUT
     while not (result := probe()):
         assert time.monotonic() < until, "the condition never held"
-        time.sleep(0.02)
+        time.sleep(pause)
     return result
 
 
@@ -70,10 +71,28 @@ def run(*arguments: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-class Peers:
-    """A grid of three peers, numbered from 0. `tls` holds the options that both peers and commands need."""
+@contextmanager
+def worker_process(*arguments: str | Path, **variables: str) -> Iterator[subprocess.Popen[str]]:
+    """Runs `python -m keystead.worker` for at most the length of the block."""
+    command, pipe = [sys.executable, "-m", "keystead.worker", *arguments], subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stderr=pipe, text=True, env=os.environ | variables) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
 
-    def __init__(self, directory: Path, tls: tuple[str, ...] = ()) -> None:
+
+def failure_of(process: subprocess.Popen[str]) -> str:
+    """The output of a worker that fails by itself."""
+    assert process.wait(TIMEOUT) == 1
+    return process.stderr.read()
+
+
+class Peers:
+    """Three peers, numbered from 0. Both peers and commands get the options in `tls`, and only peers `options`."""
+
+    def __init__(self, directory: Path, tls: tuple[str, ...] = (), options: tuple[str, ...] = ()) -> None:
+        self.options = options
         self.directory = directory
         self.tls = tls
         self.addresses = free_addresses(3)
@@ -100,7 +119,7 @@ class Peers:
         arguments += ["--data", str(self.directory / name), "--partitions", str(PARTITIONS), "--exit-with-parent"]
         with (self.directory / f"{name}.log").open("ab") as log:
             self.processes[number] = subprocess.Popen(
-                [BINARY, "start", *arguments], stdin=subprocess.PIPE, stdout=log, stderr=log
+                [BINARY, "start", *arguments, *self.options], stdin=subprocess.PIPE, stdout=log, stderr=log
             )
 
     def add(self) -> int:

@@ -46,10 +46,11 @@ def test_the_grid_is_inspected(peers: Peers, proxied: Client) -> None:
 
 def test_every_report_fits_its_message() -> None:
     messages = {"Explanation": "Explain", "Checkup": "Doctor", "Plan": "PlanRebalance", "Recovery": "Recover"}
-    messages |= {"Identity": "WhoAmI", "NewToken": "CreateToken"}
+    messages |= {"Identity": "WhoAmI", "NewToken": "CreateToken", "AppListing": "ListApps"}
+    infos = {"App": "AppInfo", "AppVersion": "AppVersionInfo", "AppWorker": "WorkerInfo"}
     for name, kind in vars(reports).items():
         if dataclasses.is_dataclass(kind):
-            message = getattr(pb, name, None) or getattr(pb, f"{messages.get(name, name)}Reply")
+            message = getattr(pb, infos.get(name, name), None) or getattr(pb, f"{messages.get(name, name)}Reply")
             assert not any(isinstance(value, Message) for value in dataclasses.astuple(report(kind, message())))
     move = report(reports.Move, pb.Move(step=pb.MOVE_STEP_COPYING, **{"from": "n1"}))
     assert (move.step, move.sender, report(reports.Member, pb.Member(state=99)).state) == ("copying", "n1", "unknown")

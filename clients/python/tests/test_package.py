@@ -28,7 +28,7 @@ def python(script: str, peers: Peers, **variables: str) -> str:
 def test_the_readme_works(peers: Peers) -> None:
     blocks = re.findall(r"^```python\n(.*?)^```", (PACKAGE / "README.md").read_text(), flags=re.MULTILINE | re.DOTALL)
     script = "".join(blocks).replace(".connect()", f".connect(timeout={TIMEOUT})")
-    assert len(blocks) == 9 and python(f"{script}print('done')", peers) == "done\n"
+    assert len(blocks) == 10 and python(f"{script}print('done')", peers) == "done\n"
 
 
 def test_each_documented_code_has_the_class_of_its_kind() -> None:

@@ -7,8 +7,9 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import probes
 import pytest
-from peers import TIMEOUT, Peers, Proxy, connect_aio, eventually, lose_reply, run
+from peers import TIMEOUT, Peers, Proxy, connect_aio, eventually, failure_of, lose_reply, run, worker_process
 
 import keystead
 from keystead import INT, TEXT, Tls
@@ -218,3 +219,21 @@ def test_new_secrets_stay_on_loopback_without_tls(grid: keystead.Client, monkeyp
     ):
         with pytest.raises(keystead.DeniedError, match="plaintext"):
             call()
+
+
+def test_a_worker_needs_an_admin_and_ends_with_its_token(secured: Peers, tls: Tls, tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    arguments = [probes.__file__, "--endpoint", secured.addresses[0], "--token-file", file]
+    with connect(secured, tls=tls, user="admin", password=PASSWORD) as admin:
+        admin.users.create("runner", "write")
+        token = admin.users.create_token("runner")
+        file.write_text(token.secret)
+        with worker_process(*arguments, "--tls") as untrusting, worker_process(*arguments, "--tls-ca", tls.ca) as weak:
+            assert "the grid's CA" in failure_of(untrusting) and "KS6004" in failure_of(weak)
+        admin.users.grant("runner", "admin")
+        with worker_process(*arguments, KEYSTEAD_TLS_CA=str(tls.ca)) as worker:
+            eventually(lambda: [it.version for it in admin.apps.list().workers] == [1] * 3)
+            assert admin.task("pid", "a") == worker.pid
+            admin.users.delete("runner")
+            assert "KS6004" in failure_of(worker)
+        admin.apps.remove("probes")

@@ -3,6 +3,7 @@
 import pkgutil
 
 from keystead import reports
+from keystead.apps import Apps
 from keystead.backups import Backups
 from keystead.client import Client, connect
 from keystead.cluster import Cluster
@@ -29,6 +30,8 @@ from keystead.security import Tls
 from keystead.sql import Column, Row, SqlResult, SqlSession
 from keystead.subscriptions import Output, Subscription
 from keystead.tables import Table, TableChange, TableChanges
+from keystead.task_context import ReplicatedMap, TaskContext, TaskMap
+from keystead.tasks import RefusalError, Task, task
 from keystead.transactions import Transaction
 from keystead.users import Users
 from keystead.watches import Change, Watch
@@ -44,6 +47,7 @@ __all__ = [
     "MSGPACK",
     "PRESENT",
     "TEXT",
+    "Apps",
     "AuthenticationError",
     "Backups",
     "Change",
@@ -69,6 +73,8 @@ __all__ = [
     "Pipeline",
     "PipelineInfo",
     "Pusher",
+    "RefusalError",
+    "ReplicatedMap",
     "Row",
     "Savepoints",
     "SqlResult",
@@ -79,7 +85,10 @@ __all__ = [
     "Table",
     "TableChange",
     "TableChanges",
+    "Task",
+    "TaskContext",
     "TaskError",
+    "TaskMap",
     "Tls",
     "Transaction",
     "UnavailableError",
@@ -87,4 +96,5 @@ __all__ = [
     "Watch",
     "connect",
     "reports",
+    "task",
 ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Generic
 
@@ -45,6 +45,14 @@ class Channels(Dialer[grpc.Channel]):
         try:
             send = self._channel(address).unary_stream(f"/keystead.v1.{method}", serialize, reply.FromString)
             return Stream(send(request, metadata=self._metadata + metadata), address, self._failure)
+        except ValueError:
+            self.check_usable()
+            raise
+
+    def converse(self, address: str, method: str, requests: Iterator[Message], reply: type[Reply]) -> Stream[Reply]:
+        try:
+            send = self._channel(address).stream_stream(f"/keystead.v1.{method}", serialize, reply.FromString)
+            return Stream(send(requests, metadata=self._metadata), address, self._failure)
         except ValueError:
             self.check_usable()
             raise

@@ -128,8 +128,13 @@ def from_call(call: grpc.RpcError, address: str, *, tls: bool) -> AttemptError:
     return failure
 
 
+def is_untrusted(cause: str) -> bool:
+    """Whether a peer is unreachable because this client has rejected its certificate."""
+    return _BAD_CERTIFICATE.search(cause) is not None
+
+
 def _broken(text: str, address: str, *, tls: bool) -> AttemptError:
-    untrusted = tls and _BAD_CERTIFICATE.search(text) is not None
+    untrusted = tls and is_untrusted(text)
     if untrusted:
         remedy = "pass the grid's CA as Tls(ca=...), and use a host name that the peer's certificate lists"
     elif tls:

@@ -54,12 +54,19 @@ class Routes:
         self._current = endpoints[0]
 
     @property
+    def endpoints(self) -> list[str]:
+        return self._endpoints
+
+    @property
     def peers(self) -> list[str]:
         return self._peers
 
     @property
     def has_placement(self) -> bool:
         return bool(self._leaders)
+
+    def allows(self, address: str) -> bool:
+        return address in self._endpoints or self._may_use(address)
 
     def partition_of(self, slot: int) -> int:
         return bisect.bisect_right(self._first_slots, slot) - 1

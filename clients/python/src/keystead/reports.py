@@ -336,3 +336,51 @@ class Backup:
     maps: tuple[str, ...]
     tables: tuple[str, ...]
     pipelines: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class AppVersion:
+    """A deployed file."""
+
+    number: int
+    file_name: str
+    bytes: int
+    sha256: str
+    deployed_ms: int
+
+
+@dataclass(frozen=True)
+class App:
+    """An app, with its oldest version first. It has no `active_version` if users run its workers."""
+
+    name: str
+    active_version: int | None
+    tasks: tuple[str, ...]
+    versions: tuple[AppVersion, ...]
+
+
+@dataclass(frozen=True)
+class AppWorker:
+    """An app on one peer, with counts since the peer started.
+
+    `version` gets the new calls, and `problem` says why the wanted version does not run.
+    """
+
+    app: str
+    peer: str
+    version: int | None
+    problem: str | None
+    calls: int
+    failures: int
+    call_micros: int
+    restarts: int
+    log: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class AppListing:
+    """The apps and their workers, except those on the `silent_peers`, which have not answered."""
+
+    apps: tuple[App, ...]
+    workers: tuple[AppWorker, ...]
+    silent_peers: tuple[str, ...]

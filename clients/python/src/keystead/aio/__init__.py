@@ -1,6 +1,7 @@
 """The client for asyncio. Start with `connect`. Codecs, conditions, results and errors are those of `keystead`."""
 
 from keystead.aio._scans import Scan
+from keystead.aio.apps import Apps
 from keystead.aio.backups import Backups
 from keystead.aio.client import Client, connect
 from keystead.aio.cluster import Cluster
@@ -16,6 +17,7 @@ from keystead.aio.users import Users
 from keystead.aio.watches import Watch
 
 __all__ = [
+    "Apps",
     "Backups",
     "Client",
     "Cluster",

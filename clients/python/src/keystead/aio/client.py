@@ -13,6 +13,7 @@ from keystead.aio import _runtime, _tasks, transactions
 from keystead.aio._channels import Channels
 from keystead.aio._opening import opens
 from keystead.aio._transport import Transport
+from keystead.aio.apps import Apps
 from keystead.aio.backups import Backups
 from keystead.aio.cluster import Cluster
 from keystead.aio.maps import Map, ttl_ms
@@ -94,13 +95,14 @@ async def connect(
 class Client:
     """A connection to a grid, from `connect`. Coroutines may share it; a forked process may not.
 
-    The attributes `cluster`, `users`, `savepoints` and `backups` administer the grid.
+    The attributes `cluster`, `users`, `apps`, `savepoints` and `backups` administer the grid.
     """
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self.cluster = Cluster(transport)
         self.users = Users(transport)
+        self.apps = Apps(transport)
         self.savepoints = Savepoints(transport)
         self.backups = Backups(transport)
 

@@ -1,0 +1,5 @@
+"""Runs tasks for a grid's peers: `Worker` within a program, or `python -m keystead.worker FILE`."""
+
+from keystead.worker._remote import Worker
+
+__all__ = ["Worker"]

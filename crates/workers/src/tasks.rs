@@ -103,8 +103,7 @@ fn describe(context: &TaskContext<'_>, name: &str) -> Result<v1::TaskMap> {
     wire::check_name("map", name)?;
     let map =
         context.descriptor(name).ok_or_else(|| Error::new(Code::NoSuchMap, format!("there is no map {name:?}")))?;
-    let (key_codec, value_codec) =
-        (wire::key_codec_to_wire(map.key_codec), wire::value_codec_to_wire(map.typed_codec()));
+    let (key_codec, value_codec) = (wire::key_codec_to_wire(map.key_codec), wire::value_codec_to_wire(map.value_codec));
     Ok(v1::TaskMap { name: map.name, key_codec, value_codec, schema: map.schema })
 }
 

@@ -171,6 +171,8 @@ fn no_example_is_forgotten() {
             "fraud_features.rs",
             "go",
             "grpc_client.rs",
+            // The tests of clients/java run it.
+            "java",
             "own_peer.rs",
             "python",
             "redis_features.rs",

@@ -1,17 +1,21 @@
 """Tasks in the harness and in workers that users run. The shared peers run no deployed code."""
 
 import os
+import socket
 import threading
 import zipfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, is_dataclass
+from dataclasses import asdict, dataclass, is_dataclass
+from datetime import datetime
+from decimal import Decimal
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgpack
 import probes
 import pytest
-from peers import TIMEOUT, Peers, Proxy, eventually, failure_of, worker_process
+from peers import TIMEOUT, Peers, Proxy, eventually, failure_of, free_addresses, worker_process
 
 import keystead
 from keystead import INT, JSON, MSGPACK, TEXT, Client, KeysteadError, TaskContext
@@ -113,6 +117,98 @@ def test_carried_state_needs_no_read_and_writes_have_the_maps_schema() -> None:
     assert [it.value for it in effects.writes] == [pb.Value(codec=pb.VALUE_CODEC_MSGPACK, schema=3, data=b"\x01")]
     with pytest.raises(KeysteadError, match="has ended"):
         state.scan("notes", b"", 1)
+
+
+@dataclass
+class Item:
+    price: Decimal
+
+
+def put_back(codec: pb.ValueCodec, hint: object, data: bytes) -> bytes:
+    """What a task writes when it puts the value that it has read."""
+    described = pb.TaskMap(name="m", key_codec=pb.KEY_CODEC_UTF8, value_codec=codec)
+    stored = pb.TaskEntries(map=described, entries=[pb.TaskEntry(value=pb.Value(codec=codec, data=data))])
+    state = CallState(call := pb.WorkerTask(key=b"a"), lambda _: stored)
+    values = TaskContext(call, state).map("m", hint)
+    values["a"] = values["a"]
+    return state.changes()[0].value.data
+
+
+def test_stored_json_keeps_its_form() -> None:
+    for hint, data in [(Item, b'{"price":12.50}'), (dict[int, bytes], b'{"1":"YWJj"}'), (object, b"[0.5,true,null]")]:
+        assert put_back(pb.VALUE_CODEC_JSON, hint, data) == data
+
+
+def test_a_stored_timestamp_never_becomes_a_string() -> None:
+    for time in (msgpack.Timestamp(1), msgpack.Timestamp(1, 1), msgpack.Timestamp(-1)):
+        data = msgpack.packb({"at": [time]})
+        assert put_back(pb.VALUE_CODEC_MSGPACK, object, data) == data
+        for hint in (dict[str, list[datetime]], dict):
+            with pytest.raises(keystead.ConflictError, match="timestamp"):
+                put_back(pb.VALUE_CODEC_MSGPACK, hint, data)
+    for hint, value in [(datetime, "2020-01-01T00:00:00+02:00"), (bytes, b"\xd6\xff")]:
+        assert put_back(pb.VALUE_CODEC_MSGPACK, hint, msgpack.packb(value)) == msgpack.packb(value)
+
+
+@pytest.mark.parametrize("value", [b"a", {"a": [bytearray(1)]}, {b"a": 1}, Item(Decimal("NaN")), Decimal("-Infinity")])
+def test_what_json_lacks_is_not_stored(value: object) -> None:
+    harness = Harness()
+    harness.create_map("m", TEXT, JSON)
+    with pytest.raises(keystead.InvalidRequestError, match="KS1004"):
+        harness.run(keystead.task(lambda ctx: ctx.map("m").put("a", value), name="put"), "a")
+
+
+def test_redis_strings_are_bytes_and_collections_are_refused(tmp_path: Path) -> None:
+    @keystead.task
+    def copy(ctx: TaskContext) -> None:
+        strings = ctx.map("redis")
+        strings[b"{a}copy"] = strings[ctx.key_bytes]
+        assert ctx.map("redis", bytes).scan(b"a") == [(b"a", strings[b"a"])]
+
+    def exchange(command: bytes, reply: bytes) -> None:
+        redis.sendall(command + b"\r\n")
+        assert replies.read(len(reply) + 2) == reply + b"\r\n"
+
+    with Peers(tmp_path) as peers:
+        [address] = free_addresses(1)
+        peers.options = ("--redis", address)
+        peers.kill(0)
+        peers.start(0)
+        with keystead.connect(peers.addresses[0], timeout=TIMEOUT) as grid, Worker(grid, [copy], app="copy"):
+            grid.create_map("redis", keystead.BYTES, keystead.BYTES)
+            with socket.create_connection(address.split(":"), TIMEOUT) as redis, redis.makefile("rb") as replies:
+                for value in (b"\xff\x00\r\n", "é".encode(), b"12", b""):
+                    bulk = b"$%d\r\n%b" % (len(value), value)
+                    exchange(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n" + bulk, b"+OK")
+                    grid.task("copy", "a")
+                    exchange(b"GET {a}copy", bulk)
+                exchange(b"HSET {a}hash f v", b":1")
+            with pytest.raises(keystead.TaskError, match="not a Redis string"):
+                grid.task("copy", "{a}hash")
+
+
+def test_a_stale_member_list_hides_no_peer(peers: Peers, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("keystead.worker._remote.MEMBERS_SECONDS", 0.01)
+    stale, hidden, asked = {peers.addresses[0]}, peers.addresses[2], []
+
+    def call(address: str, method: str, *rest: object) -> object:
+        reply = send(address, method, *rest)
+        if method == "Cluster/Members":
+            asked.append(address)
+            if address in stale:
+                return pb.MembersReply(members=[it for it in reply.members if it.address != hidden])
+        return reply
+
+    with keystead.connect(peers.addresses[0], timeout=TIMEOUT) as grid:
+        send, grid._transport.channels.call = grid._transport.channels.call, call
+        with Worker(grid, [probes.echo], app=name) as worker:
+            eventually(lambda: hidden in asked or len(asked) > 500)
+            link = worker._links[hidden]
+            stale.update(peers.addresses)
+            asked.clear()
+            eventually(lambda: len(asked) > 2)
+            assert link.is_serving and not link.closed.is_set()
+        grid.apps.remove(name)
 
 
 async def awaited(ctx: TaskContext) -> None: ...

@@ -8,7 +8,7 @@ from typing import Any, Generic, TypeVar, overload
 from keystead import _pb as pb
 from keystead._call_state import NO_LIMIT, CallState
 from keystead._conversions import check_count
-from keystead._typed import typed_codec
+from keystead._typed import stored_codec
 from keystead.encoding import INT, KEY_CODECS, TEXT, Codec, codec_of, decode_key, encode_key
 from keystead.errors import ConflictError, InvalidRequestError
 
@@ -98,9 +98,17 @@ class _Readable(ABC, Generic[V]):
     @abstractmethod
     def _find(self, key: Key) -> pb.Value | None: ...
 
+    def _codec_of(self, value: pb.Value) -> pb.ValueCodec:
+        if self._map.value_codec != pb.VALUE_CODEC_BYTES:
+            return value.codec
+        # Only a Redis database has other codecs in a map of bytes. It stores a string as UTF-8 where it can.
+        if value.codec not in (pb.VALUE_CODEC_BYTES, pb.VALUE_CODEC_UTF8):
+            raise ConflictError("KS2012", "the value is not a Redis string", "read it with a Redis client")
+        return pb.VALUE_CODEC_BYTES
+
     def _decode(self, key: Key, value: pb.Value) -> V:
-        codec: Codec[V] = typed_codec(value.codec, self._hint)
         try:
+            codec: Codec[V] = stored_codec(self._codec_of(value), self._hint)
             return codec.decode(value.data)
         except ConflictError as error:
             raise ConflictError(error.code, error.cause, error.remedy, f"map {self.name}, key {key!r}") from None
@@ -130,7 +138,7 @@ class TaskMap(_Readable[V]):
     def put(self, key: Key, value: V) -> None:
         """Replaces an entry, in the map's codec and schema version. Stored fields that `value` lacks are lost."""
         codec = self._map.value_codec
-        encoded = pb.Value(codec=codec, schema=self._map.schema, data=typed_codec(codec).encode(value))
+        encoded = pb.Value(codec=codec, schema=self._map.schema, data=stored_codec(codec, self._hint).encode(value))
         self._state.write(self.name, encode_key(self._keys, key), encoded)
 
     def delete(self, key: Key) -> None:

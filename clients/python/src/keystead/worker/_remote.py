@@ -58,7 +58,6 @@ class Worker:
     ) -> None:
         if not isinstance(grid, Client):
             raise InvalidRequestError("KS1001", "a worker needs a blocking client", "pass keystead.connect(...)")
-        self._grid = grid
         self._transport = grid._transport
         self._tasks = by_name(tasks)
         self._hello = pb.WorkerHello(app=app, version=check_count("version", version), tasks=list(self._tasks))
@@ -109,7 +108,7 @@ class Worker:
             raise InvalidRequestError("KS1001", "the worker has been started before", "create another")
         self._is_started = True
         if self._only_endpoint:
-            self._serve_only(set(self._transport.routes.endpoints))
+            self._update_links(set(self._transport.routes.endpoints))
         else:
             self._spawn(self._follow_members)
 
@@ -128,7 +127,8 @@ class Worker:
     def _stop(self, error: Exception | None) -> None:
         with self._changed:
             if not self._stopped.is_set():
-                self._serve_only(set())
+                while self._links:
+                    self._links.popitem()[1].close()
                 self._error = error
                 self._stopped.set()
                 self._changed.notify_all()
@@ -147,7 +147,7 @@ class Worker:
     def _follow_members(self) -> None:
         while not self._stopped.is_set():
             try:
-                self._serve_only({member.address for member in self._grid.cluster.members()})
+                self._update_links(self._transport.retry(self._ask_members, hint=self._informant()))
                 # Learns whom to ask when all endpoints have left the grid.
                 self._transport.connect()
             except KeysteadError as error:
@@ -156,7 +156,17 @@ class Worker:
                 log.warning("cannot list the members: %s", error)
             self._stopped.wait(MEMBERS_SECONDS)
 
-    def _serve_only(self, addresses: set[str]) -> None:
+    def _informant(self) -> str:
+        """A random peer, so that one with an old view cannot hide a join; a connected one if possible."""
+        with self._changed:
+            serving = [link.address for link in self._links.values() if link.is_serving]
+        return random.choice(serving or self._transport.routes.endpoints)
+
+    def _ask_members(self, address: str, seconds: float) -> set[str]:
+        reply = self._transport.channels.call(address, "Cluster/Members", pb.MembersRequest(), pb.MembersReply, seconds)
+        return {member.address for member in reply.members}
+
+    def _update_links(self, addresses: set[str]) -> None:
         for address in addresses:
             if not self._transport.routes.allows(address):
                 cause = "the client may not connect to a member: discovery is off, or credentials would be in plaintext"
@@ -165,7 +175,9 @@ class Worker:
             if self._stopped.is_set():
                 return
             for address in self._links.keys() - addresses:
-                self._links.pop(address).close()
+                # The list may be older than a join, so a connected peer stays.
+                if not self._links[address].is_serving:
+                    self._links.pop(address).close()
             for address in addresses - self._links.keys():
                 self._links[address] = _Link(address)
                 self._spawn(self._keep_serving, self._links[address])

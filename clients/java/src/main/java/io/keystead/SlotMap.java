@@ -1,6 +1,7 @@
 package io.keystead;
 
 import com.google.protobuf.ByteString;
+import io.keystead.v1.Value;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -25,12 +26,12 @@ public final class SlotMap<K, V> {
 
     /** The key's value, or the fallback. */
     public V getOrDefault(K key, V fallback) {
-        return state.get(format.name(), format.key(key)).map(format::decode).orElse(fallback);
+        return state.get(format.name(), format.key(key)).map(this::decode).orElse(fallback);
     }
 
     /** The value of any key of a replicated map, or null. It is read from the peer's copy, which may lag. */
     public V getReplicated(K key) {
-        return state.getReplicated(format.name(), format.key(key)).map(format::decode).orElse(null);
+        return state.getReplicated(format.name(), format.key(key)).map(this::decode).orElse(null);
     }
 
     /** Creates or replaces an entry. */
@@ -58,7 +59,19 @@ public final class SlotMap<K, V> {
             throw Errors.invalid("a scan's limit is " + limit, "pass the most entries that you want");
         }
         return state.scan(format.name(), prefix, limit).stream()
-                .map(entry -> Map.entry(format.keys().decodeKey(entry.getKey()), format.decode(entry.getValue())))
+                .map(entry -> Map.entry(format.keys().decodeKey(entry.getKey()), decode(entry.getValue())))
                 .toList();
+    }
+
+    private V decode(Value value) {
+        if (format.values().wire() != Codec.BYTES.wire() || value.getCodec() == Codec.BYTES.wire()) {
+            return format.decode(value);
+        }
+        // Only a Redis database has other codecs in a map of bytes. It stores a string as UTF-8 where it can.
+        if (value.getCodec() != Codec.STRING.wire()) {
+            throw Errors.of(Errors.MISMATCH, "the value is not a Redis string", "read it with a Redis client",
+                    "map " + format.name());
+        }
+        return format.decode(value.toBuilder().setCodec(Codec.BYTES.wire()).build());
     }
 }

@@ -30,6 +30,8 @@ final class Peers implements AutoCloseable {
     private static final String BINARY = System.getenv().getOrDefault("KEYSTEAD", "");
 
     final List<String> addresses = new ArrayList<>();
+    /** The Redis listener of peer 0, or null. It applies from the next start. */
+    String redis;
     private final Path directory;
     private final List<String> tls;
     private final Map<Integer, Process> processes = new TreeMap<>();
@@ -125,6 +127,9 @@ final class Peers implements AutoCloseable {
                 "--seeds", addresses.stream().limit(3).collect(Collectors.joining(",")),
                 "--data", directory.resolve(name).toString(), "--partitions", "4", "--exit-with-parent"));
         arguments.addAll(tls);
+        if (number == 0 && redis != null) {
+            arguments.addAll(List.of("--redis", redis));
+        }
         var log = ProcessBuilder.Redirect.appendTo(directory.resolve(name + ".log").toFile());
         var command = process(BINARY, arguments).redirectErrorStream(true).redirectOutput(log);
         processes.put(number, assertDoesNotThrow(() -> command.start()));
@@ -144,7 +149,7 @@ final class Peers implements AutoCloseable {
         List.copyOf(processes.keySet()).forEach(this::kill);
     }
 
-    private static String freeAddress() {
+    static String freeAddress() {
         try (ServerSocket socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
             return "127.0.0.1:" + socket.getLocalPort();
         } catch (IOException error) {

@@ -377,6 +377,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().to_owned();
         let peers = Peers {
+            python: None,
             program: PathBuf::from("true"),
             seeds: Vec::new(),
             first_port: None,

@@ -229,6 +229,7 @@ mod tests {
         let lasting = Ongoing { what: GroupId(1), for_ms: 2 };
         let keys = vec![HotKey { map: "m".to_owned(), key: "k".to_owned(), percent: 3 }];
         let report = PeerReport {
+            unserved_apps: Vec::new(),
             trouble: Some("t".to_owned()),
             clock_offset_ms: -4,
             syncs: Took { count: 5, p50_us: 6, p99_us: 7, max_us: 8 },

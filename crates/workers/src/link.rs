@@ -64,7 +64,7 @@ impl Link {
         hello: v1::WorkerHello,
         incoming: Streaming<v1::FromWorker>,
     ) -> (Arc<Link>, Outgoing) {
-        // Each call has one message under way.
+        // Each call has one message in flight.
         let (outgoing, queued) = mpsc::channel(MAX_CALLS + 1);
         let link = Arc::new(Link {
             version: hello.version,

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const RESTARTS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3));
-/// After a worker has run this long, the backoff starts anew.
+/// After a worker has run this long, the backoff is reset.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Without a quorum of the meta group, a peer then runs the last version that it knows.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);

@@ -330,7 +330,7 @@ def test_a_call_that_loses_its_worker_is_repeated_but_not_forever(grid: Client, 
         grid.task("crash", "once", 1)
         with pytest.raises(keystead.TaskError, match=r"KS4002.*3 times"):
             grid.task("crash", "always", 7)
-        eventually(lambda: versions(grid) == [1, 1, 1])  # A hello that is under way would undo the removal.
+        eventually(lambda: versions(grid) == [1, 1, 1])  # A hello in flight would undo the removal.
     grid.apps.remove(name)
     assert counts.get_many(["once", "always"]) == {"once": 1}
 

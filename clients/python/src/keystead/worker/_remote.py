@@ -25,7 +25,7 @@ MEMBERS_SECONDS = 1.0
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 2.0
 STABLE_SECONDS = 2.0
-"""After a stream has lasted this long, the backoff starts anew."""
+"""After a stream has lasted this long, the backoff is reset."""
 
 # An invalid request, name or setting, too many apps, credentials, the name of a deployed app, and a removed app.
 _FINAL_CODES = {"KS1001", "KS1002", "KS1007", "KS1003", "KS1008", "KS6004", "KS2010", "KS2020"}

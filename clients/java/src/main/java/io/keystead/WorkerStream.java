@@ -146,7 +146,7 @@ final class WorkerStream extends ClientCall.Listener<ToWorker> {
         }
     }
 
-    /** Each call has one message under way, which bounds gRPC's buffer. */
+    /** Each call has one message in flight, which bounds gRPC's buffer. */
     private synchronized void send(FromWorker message) {
         if (!end.isDone()) {
             stream.sendMessage(message);

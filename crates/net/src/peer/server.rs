@@ -226,8 +226,10 @@ impl Session {
             for frame in requests.frames {
                 self.take(frame).await;
             }
-            // The local identity changed: close, so that the caller reconnects and sees the new one.
-            if (self.context.me)() != self.me {
+            // The local identity changed: close, so that the caller reconnects and sees the new one. That fails the calls
+            // in transit, so it is not done for a peer that has only joined the caller's grid.
+            let me = (self.context.me)();
+            if me != self.me && me != (PeerIdentity { grid: self.from.grid, ..self.me.clone() }) {
                 break Ended::Locally;
             }
         };

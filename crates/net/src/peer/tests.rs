@@ -94,6 +94,22 @@ async fn the_callee_repeats_the_handshake_once_it_has_a_grid() {
     assert_eq!(ask().await.expect("answered").0.grid, Some(GridId(7)));
 }
 
+#[tokio::test]
+async fn no_call_is_lost_when_the_callee_joins_the_grid_of_the_caller() {
+    let fixture = Fixture::tcp();
+    let (a, b) = (fixture.peer(1, GRID).await, fixture.peer(2, None).await);
+    call(&a, 2, ECHO, b"", WAIT).await.expect("answered");
+    b.identity.lock().expect("lock").grid = GRID.map(GridId);
+    let second = async {
+        while b.handler.running.load(SeqCst) == 0 {
+            clock::sleep(Duration::from_millis(1)).await;
+        }
+        b.handler.gate.add_permits(1);
+        call(&a, 2, ECHO, b"x", WAIT).await
+    };
+    assert_eq!(tokio::join!(call(&a, 2, HELD, b"", WAIT), second), (Ok(Bytes::new()), Ok("x".into())));
+}
+
 #[test]
 fn greetings_without_a_common_protocol_are_refused() {
     let me = PeerIdentity { grid: None, node: NodeId(1), incarnation: Incarnation(1), name: "a".into() };

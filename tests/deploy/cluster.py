@@ -119,7 +119,7 @@ class Cluster:
 
 
 class Pod:
-    """The kubelet's part: volumes, variables, restarts, probes and the preStop hook, for a pod of one container."""
+    """The kubelet's part: volumes, variables, restarts, probes and the preStop hook, for a container with sidecars."""
 
     def __init__(self, cluster: Cluster, pod: Json) -> None:
         self._cluster, self._pod, self._name = cluster, pod, pod["metadata"]["name"]
@@ -128,9 +128,21 @@ class Pod:
         assert pod["spec"]["securityContext"]["runAsUser"] == IMAGE_USER
         cluster.api("POST", f"{self._path}/binding", {"metadata": {"name": self._name}, "target": {"name": "node"}})
         volumes = {each["name"]: self._volume(each) for each in pod["spec"]["volumes"]}
-        mounts = [(volumes[at["name"]], at["mountPath"], "readOnly" in at) for at in self._container["volumeMounts"]]
-        self.host = Host(self._name, mounts)
-        self.host.env.update(self._variables())
+
+        def mounts(container: Json) -> list[tuple[Path, str, bool]]:
+            declared = [(volumes[at["name"]], at["mountPath"], "readOnly" in at) for at in container["volumeMounts"]]
+            return [(WORK / "python", "/opt/python", True), *declared]
+
+        self.host = Host(self._name, mounts(self._container))
+        self.host.env.update(self._variables(self._container))
+        self.sidecars: dict[str, Host] = {}
+        # They are not restarted, so one that does not wait for its peer fails the test.
+        self._sidecar_processes = []
+        for sidecar in pod["spec"].get("initContainers", []):
+            assert sidecar["restartPolicy"] == "Always"
+            host = self.sidecars[sidecar["name"]] = self.host.beside(f"{self._name}-{sidecar['name']}", mounts(sidecar))
+            host.env.update(self._variables(sidecar))
+            self._sidecar_processes.append(host.start(sidecar["command"] + sidecar.get("args", [])))
         self.restarts = 0
         self._killed = False
         self._process = self._start()
@@ -152,6 +164,8 @@ class Pod:
         api = self._cluster.api
         if "secret" in source:
             data = api("GET", f"{CORE}/secrets/{source['secret']['secretName']}")["data"]
+            if items := source["secret"].get("items"):
+                data = {item["path"]: data[item["key"]] for item in items}
             return {name: base64.b64decode(contents).decode() for name, contents in data.items()}
         if "configMap" in source:
             return dict(api("GET", f"{CORE}/configmaps/{source['configMap']['name']}")["data"])
@@ -160,10 +174,10 @@ class Pod:
             return {"token": api("POST", f"{account}/token", {"spec": {}})["status"]["token"]}
         return {"namespace": NAMESPACE} if "downwardAPI" in source else {}
 
-    def _variables(self) -> dict[str, str]:
+    def _variables(self, container: Json) -> dict[str, str]:
         env = {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": "6443"}
         fields = {"metadata.name": self._name, "status.podIP": self.host.address}
-        for variable in self._container["env"]:
+        for variable in container["env"]:
             source = variable.get("valueFrom", {})
             if "fieldRef" in source:
                 env[variable["name"]] = fields[source["fieldRef"]["fieldPath"]]
@@ -219,11 +233,15 @@ class Pod:
             until("the preStop hook", lambda: hook.poll() is not None or self._process.poll() is not None)
             # A hook ends with its container.
             stop(hook, signal.SIGKILL)
-        stop(self._process, signal.SIGTERM)
+        self._stop(signal.SIGTERM)
         self.host.unplug()
         self._cluster.api("DELETE", f"{self._path}?gracePeriodSeconds=0")
 
     def kill(self) -> None:
         self._killed = True
         self._thread.join()
-        stop(self._process, signal.SIGKILL)
+        self._stop(signal.SIGKILL)
+
+    def _stop(self, how: int) -> None:
+        for process in (self._process, *reversed(self._sidecar_processes)):
+            stop(process, how)

@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import copy
 import itertools
 import os
 import re
@@ -18,6 +19,7 @@ BINARY = Path(os.environ["KEYSTEAD_DEPLOY_BINARY"])
 # The address of the tests, and of the API server, on the hosts' network.
 GATEWAY = "10.77.0.1"
 TIMEOUT = 300
+PATH = "/opt/python/bin:/usr/local/bin:/usr/bin"
 
 _LAST_STAGE = (DEPLOY / "docker/Dockerfile").read_text().rpartition("\nFROM ")[2]
 IMAGE_USER = int(re.findall(r"^USER (\d+)", _LAST_STAGE, re.MULTILINE)[0])
@@ -73,7 +75,7 @@ class Host:
         self.address = f"10.77.0.{number}"
         self.log = WORK / f"{name}.log"
         self._namespace = f"host{number}"
-        self.env = {"PATH": "/usr/local/bin:/usr/bin", **IMAGE_ENV}
+        self.env = {"PATH": PATH, **IMAGE_ENV}
         self._mounts = mounts
         run("ip", "netns", "add", self._namespace)
         run("ip", "link", "add", self._namespace, "type", "veth", "peer", "name", "eth0", "netns", self._namespace)
@@ -81,6 +83,12 @@ class Host:
         run("ip", "-n", self._namespace, "address", "add", f"{self.address}/24", "dev", "eth0")
         for device in ("lo", "eth0"):
             run("ip", "-n", self._namespace, "link", "set", device, "up")
+
+    def beside(self, name: str, mounts: Sequence[tuple[Path, str, bool]]) -> "Host":
+        """Another container in the same network namespace."""
+        other = copy.copy(self)
+        other.log, other.env, other._mounts = WORK / f"{name}.log", {"PATH": PATH}, mounts
+        return other
 
     def _command(self, command: Sequence[str], env: Mapping[str, str]) -> list[str]:
         box = ["ip", "netns", "exec", self._namespace, "bwrap", "--clearenv", "--ro-bind", "/usr", "/usr"]

@@ -17,6 +17,13 @@ REQUIRED = {"image.repository": "keystead", "tls.secretName": "keystead-tls", "a
 SERVICE = f"keystead.{NAMESPACE}.svc"
 DOMAIN = f"keystead-peers.{NAMESPACE}.svc.cluster.local"
 PASSWORD = 'a password with $ and " in it'
+APP = """
+import os, keystead
+
+@keystead.task
+def {name}(ctx: keystead.TaskContext) -> str:
+    return os.environ.get("POD", "deployed")
+"""
 
 
 def settings(values: dict[str, str]) -> list[str]:
@@ -32,6 +39,18 @@ class Values(unittest.TestCase):
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             self.assertNotEqual(done.returncode, 0, key)
             self.assertIn(key, done.stderr)
+
+    def test_wrong_workers_are_named(self) -> None:
+        worker = {"name": "bank", "image": "bank:1", "file": "/bank.py"}
+        for values, version, named in [
+            (worker, "1.28.0", "Kubernetes 1.29"),
+            ({**worker, "name": "My_Bank"}, "1.29.0", "workers/0/name"),
+            ({**worker, "command": ["java"]}, "1.29.0", "workers/0"),
+            ({"name": "bank", "image": "bank:1"}, "1.29.0", "command"),
+        ]:
+            options = [f"--set-json=workers={json.dumps([values])}", f"--kube-version={version}"]
+            with self.assertRaisesRegex(AssertionError, f"(?s)Error: .*{named}"):
+                run("helm", "template", CHART, *settings(REQUIRED), *options)
 
 
 class Grid(unittest.TestCase):
@@ -145,6 +164,37 @@ class Grid(unittest.TestCase):
         for key in range(20):
             self.assertEqual(self.keystead("get", "orders", str(key)), f"order {key}")
         self.assertEqual(self.keystead("get", "counters", "c"), str(self.count))
+        self.run_workers(token)
+
+    def run_workers(self, token: str) -> None:
+        files = [f"--from-literal={name}.py={APP.format(name=name)}" for name in ("one", "two", "three")]
+        run("kubectl", "create", "configmap", "apps", *files)
+        run("kubectl", "create", "secret", "generic", "login", f"--from-literal=token={token}")
+        mounts = [{"name": "apps", "mountPath": "/app", "readOnly": True}]
+        env = [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
+        shared = {"image": "apps:1", "env": env, "volumeMounts": mounts, "resources": {"limits": {"memory": "1Gi"}}}
+        program = {"command": ["python3", "-m", "keystead.worker"], "args": ["/app/two.py", "--only-endpoint"]}
+        values = {
+            "workers": [
+                {"name": "one", "file": "/app/one.py", **shared},
+                {"name": "two", "tokenSecretName": "login", **program, **shared},
+            ],
+            "workerPython": "python3",
+            "workerMemory": "512MiB",
+            "extraVolumes": [{"name": "apps", "configMap": {"name": "apps"}}],
+            "extraVolumeMounts": mounts,
+        }
+        self.upgrade(3, *(f"--set-json={key}={json.dumps(value)}" for key, value in values.items()))
+        first = self.cluster.pods["keystead-0"]
+        first.host.run("keystead", "deploy", "/app/three.py")
+
+        def versions() -> list[int | None]:
+            return [worker["version"] for worker in json.loads(self.keystead("app", "list", "--json"))["workers"]]
+
+        until("three workers on each peer", lambda: versions() == [1] * 9)
+        for task, answer in (("one", "keystead-"), ("two", "keystead-"), ("three", "deployed")):
+            self.assertIn(answer, self.keystead("task", task, "--key", "k"))
+        self.assertEqual(first.sidecars["worker-two"].run("ls", "/etc/keystead/tls"), "ca.crt")
 
     def evict_one_at_a_time(self) -> None:
         def evict(name: str) -> int:

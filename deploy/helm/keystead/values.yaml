@@ -42,6 +42,26 @@ logFormat: json
 # An OTLP/gRPC collector, as http://collector.monitoring:4317.
 otlpEndpoint: ""
 
+# Lets admins run code in the peers' containers with `keystead deploy`. Names an interpreter in your image that has the
+# Python package keystead.
+workerPython: ""
+# The memory at which a deployed worker is replaced; 2GiB by default. Add it to `resources` for each app.
+workerMemory: ""
+# Workers that run beside each peer, in containers of their own. They need Kubernetes 1.29.
+workers: []
+#  - name: bank
+#    image: registry.example.com/bank:1
+#    # Runs `python3 -m keystead.worker FILE --only-endpoint`. For any other program, set `command` instead.
+#    file: /app/bank.py
+#    # The rest is optional.
+#    args: []
+#    # A Secret with an admin's token in the key `token`. Without it, the worker gets the peer's certificate and key.
+#    tokenSecretName: ""
+#    resources: {}
+#    env: []
+#    # Of `extraVolumes`.
+#    volumeMounts: []
+
 clusterDomain: cluster.local
 # Further options of `keystead start`, as ["--allow-urls", "s3://backups"].
 extraArgs: []

@@ -57,6 +57,10 @@ tolerations: {{ toJson .Values.tolerations }}
 {{- define "keystead.container" -}}
 {{- $repository := required "set image.repository to an image built from deploy/docker/Dockerfile" .Values.image.repository -}}
 image: {{ printf "%s:%s" $repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{ include "keystead.containerPolicy" . }}
+{{- end }}
+
+{{- define "keystead.containerPolicy" -}}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

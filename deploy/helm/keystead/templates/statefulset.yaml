@@ -33,6 +33,9 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "keystead.peerLabels" . | nindent 20 }}
         {{- end }}
+      {{- if .Values.workers }}
+      initContainers: {{- include "keystead.workers" . | trim | nindent 8 }}
+      {{- end }}
       containers:
         - name: keystead
           {{- include "keystead.container" . | nindent 10 }}
@@ -59,6 +62,12 @@ spec:
             {{- end }}
             {{- with .Values.otlpEndpoint }}
             - {name: KEYSTEAD_OTLP_ENDPOINT, value: {{ quote . }}}
+            {{- end }}
+            {{- with .Values.workerPython }}
+            - {name: KEYSTEAD_WORKER_PYTHON, value: {{ quote . }}}
+            {{- end }}
+            {{- with .Values.workerMemory }}
+            - {name: KEYSTEAD_WORKER_MEMORY, value: {{ quote . }}}
             {{- end }}
             {{- if .Values.redis }}
             - {name: KEYSTEAD_REDIS, value: "0.0.0.0:6379"}
@@ -103,6 +112,9 @@ spec:
       volumes:
         - {name: tmp, emptyDir: {}}
         {{- include "keystead.volumes" . | nindent 8 }}
+        {{- if .Values.workers }}
+        {{- include "keystead.workerVolumes" . | trim | nindent 8 }}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

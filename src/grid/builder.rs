@@ -314,9 +314,9 @@ impl GridBuilder {
         check_listeners(&self.listeners, may_be_public)?;
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
         let ports = self.tls.install(ports)?;
-        let sql = self.sql.install(&ports, &mut registry, &mut kinds)?;
-        let workers = keystead_workers::Hub::new(self.workers, self.config.limits.clone(), registry.names());
-        registry.set_external(workers.clone());
+        let workers = keystead_workers::Hub::new(self.workers, self.config.limits.clone());
+        let sql = self.sql.install(&ports, &workers, &mut registry, &mut kinds)?;
+        workers.extend(&mut registry);
         let registry = Arc::new(registry);
         let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
         let http = super::http::bind(&*ports.network, &self.config, self.http_hosts).await?;

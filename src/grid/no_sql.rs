@@ -16,7 +16,13 @@ pub(super) struct Setup {}
 pub(super) struct Sql;
 
 impl Setup {
-    pub(super) fn install(self, _: &Ports, _: &mut Registry, _: &mut Kinds) -> Result<Sql> {
+    pub(super) fn install(
+        self,
+        _: &Ports,
+        _: &Arc<keystead_workers::Hub>,
+        _: &mut Registry,
+        _: &mut Kinds,
+    ) -> Result<Sql> {
         Ok(Sql)
     }
 }

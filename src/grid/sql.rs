@@ -82,7 +82,13 @@ pub(super) struct Sql {
 
 impl Setup {
     /// Creates the engine, and registers the code that it runs on other peers.
-    pub(super) fn install(self, ports: &Ports, registry: &mut Registry, kinds: &mut Kinds) -> Result<Sql> {
+    pub(super) fn install(
+        self,
+        ports: &Ports,
+        hub: &Arc<keystead_workers::Hub>,
+        registry: &mut Registry,
+        kinds: &mut Kinds,
+    ) -> Result<Sql> {
         let invalid = |error: stream::Error| Error::new(Code::InvalidConfig, error.cause()).remedy(error.remedy());
         let functions = self.functions.map_err(invalid)?;
         if self.memory_bytes < MIN_MEMORY_BYTES {
@@ -90,7 +96,8 @@ impl Setup {
             return Err(Error::new(Code::InvalidConfig, what).at("option sql_memory_limit"));
         }
         registry.register_scatter(SQL_STEP, SqlStep(functions.clone()))?;
-        if kinds.insert(job::KIND.to_owned(), job::factory(functions.clone())).is_some() {
+        let [for_jobs, functions] = keystead_sql_host::functions::connect(hub, &functions);
+        if kinds.insert(job::KIND.to_owned(), job::factory(for_jobs)).is_some() {
             return Err(Error::new(Code::InvalidConfig, "the pipeline kind \"sql\" is reserved").remedy("rename yours"));
         }
         let host = Arc::new(PeerHost::new(ports.clone()));

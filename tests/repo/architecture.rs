@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 /// The crates of a peer, top to bottom: each depends only on those in later rows. The other crates depend on none of
 /// these.
 const LAYERS: &[&[&str]] = &[
-    &["api", "sql-host", "workers"],
+    &["api", "sql-host"],
+    &["workers"],
     &["node"],
     &["runtime"],
     &["partition", "client"],

@@ -17,6 +17,23 @@ const MAX_APPS: usize = 32;
 const MAX_ROW_BYTES: usize = 256 << 10;
 const KEPT_VERSIONS: usize = 8;
 
+/// A SQL function. `FunctionDeclaration` in functions.proto describes the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Function {
+    pub kind: i32,
+    /// Names and types.
+    pub parameters: Vec<(String, String)>,
+    pub results: Vec<(String, String)>,
+    pub retracts: bool,
+    pub concurrency: u32,
+    pub timeout_ms: u32,
+    #[serde(flatten)]
+    pub extra: Extra,
+}
+
+/// By name, in lower case.
+pub type Functions = BTreeMap<String, Function>;
+
 /// A deployed file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
@@ -26,6 +43,8 @@ pub struct Version {
     pub sha256: String,
     pub deployed_ms: u64,
     pub tasks: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: Functions,
     #[serde(flatten)]
     pub extra: Extra,
 }
@@ -36,6 +55,11 @@ pub struct App {
     pub active: u32,
     /// Those of the active version, or all that users' workers have registered.
     pub tasks: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: Functions,
+    /// The names from `CREATE FUNCTION`, each with its function.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub aliases: BTreeMap<String, String>,
     /// Oldest first.
     pub versions: Vec<Version>,
     #[serde(flatten)]
@@ -43,17 +67,28 @@ pub struct App {
 }
 
 impl App {
+    /// Such an app does not exist.
+    pub fn is_empty(&self) -> bool {
+        self.tasks.is_empty() && self.functions.is_empty()
+    }
+
+    /// Each name that SQL knows, with the function that it stands for.
+    pub fn sql_names(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.functions.keys().map(|name| (name, name)).chain(&self.aliases)
+    }
+
     pub fn active_version(&self) -> Option<&Version> {
         self.versions.iter().find(|version| version.number == self.active)
     }
 
     /// Adds a file as the active version, unless it is that already.
     pub fn deploy(&mut self, mut version: Version) -> Result<()> {
-        if self.active == 0 && !self.tasks.is_empty() {
+        if self.active == 0 && !self.is_empty() {
             return Err(other_kind("the app's workers are run by its users"));
         }
         let is_same = |active: &Version| {
             (&active.sha256, &active.file_name, &active.tasks) == (&version.sha256, &version.file_name, &version.tasks)
+                && active.functions == version.functions
         };
         if self.active_version().is_some_and(is_same) {
             return Ok(());
@@ -73,16 +108,17 @@ impl App {
             Error::new(Code::NoSuchJob, format!("the grid stores no version {number} of the app"))
                 .remedy("`keystead app list` shows the versions")
         })?;
-        (self.active, self.tasks) = (number, version.tasks.clone());
+        (self.active, self.tasks, self.functions) = (number, version.tasks.clone(), version.functions.clone());
         Ok(())
     }
 
-    /// Adds the tasks of a worker that a user runs.
-    pub fn register(&mut self, tasks: &BTreeSet<String>) -> Result<()> {
+    /// Adds the tasks and functions of a worker that a user runs.
+    pub fn register(&mut self, tasks: &BTreeSet<String>, functions: &Functions) -> Result<()> {
         if self.active != 0 {
             return Err(other_kind("the app is deployed, so the peers run its workers"));
         }
         self.tasks.extend(tasks.iter().cloned());
+        self.functions.extend(functions.clone());
         Ok(())
     }
 }
@@ -120,6 +156,11 @@ impl Apps {
         self.0.as_ref()?.row.apps.get(name)
     }
 
+    /// A SQL function by its own name, with its app.
+    pub fn function(&self, name: &str) -> Option<(&String, &Function)> {
+        self.all().find_map(|(owner, app)| Some((owner, app.functions.get(name)?)))
+    }
+
     /// The app that has a task.
     pub fn owner(&self, task: &str) -> Option<&String> {
         self.all().find(|(_, app)| app.tasks.contains(task)).map(|(name, _)| name)
@@ -139,11 +180,21 @@ pub fn replace(view: &MetaView, name: &str, new: Option<App>) -> Result<Vec<RowC
             return Err(Error::new(Code::InvalidName, format!("{owner} has a task {task:?}")).remedy("rename yours"));
         }
     }
+    let mut names = BTreeMap::new();
+    let others = apps.all().map(|(other, app)| (other.as_str(), app)).filter(|(other, _)| *other != name);
+    for (owner, app) in others.chain(new.iter().map(|app| (name, app))) {
+        for (called, function) in app.sql_names() {
+            if let Some((first, _)) = names.insert(called, (owner, function)).filter(|it| *it != (owner, function)) {
+                let what = format!("app {first} has a SQL function {called:?}");
+                return Err(Error::new(Code::InvalidName, what).remedy("rename yours"));
+            }
+        }
+    }
     let mut row = apps.0.as_ref().map(|stored| stored.row.clone()).unwrap_or_default();
     put(&mut row.apps, name.to_owned(), new);
     let value = row.encode()?;
     if row.apps.len() > MAX_APPS || value.len() > MAX_ROW_BYTES {
-        let what = format!("a grid holds at most {MAX_APPS} apps, with {MAX_ROW_BYTES} bytes of names and digests");
+        let what = format!("a grid holds at most {MAX_APPS} apps, with {MAX_ROW_BYTES} bytes of declarations");
         return Err(Error::new(Code::TooLarge, what).remedy("remove those that are not needed"));
     }
     let condition = apps.0.as_ref().map_or(Condition::Absent, |stored| Condition::Revision(stored.revision));
@@ -176,6 +227,25 @@ mod tests {
     }
 
     #[test]
+    fn functions_have_golden_bytes_and_names_of_their_own() {
+        let golden = concat!(
+            "\x01",
+            r#"{"apps":{"a":{"active":0,"tasks":[],"functions":{"f":{"kind":1,"parameters":[["x","INT"]],"#,
+            r#""results":[["","STRING"]],"retracts":false,"concurrency":4,"timeout_ms":9}},"aliases":{"g":"f"},"#,
+            r#""versions":[]}}}"#
+        );
+        let view = MetaView::build([(KEY, 3, golden.as_bytes())]).unwrap();
+        let function = view.extensions.apps.function("f").unwrap().1;
+        assert_eq!((function.concurrency, &*function.parameters[0].1), (4, "INT"));
+        for (app, name) in [("b", "f"), ("b", "g"), ("a", "g")] {
+            let mut changed = view.extensions.apps.get(app).cloned().unwrap_or_default();
+            changed.functions.insert(name.to_owned(), function.clone());
+            assert_eq!(replace(&view, app, Some(changed)).unwrap_err().code, Code::InvalidName);
+        }
+        assert_eq!(view.extensions.apps.0.unwrap().row.encode().unwrap(), golden);
+    }
+
+    #[test]
     fn the_replaced_version_is_kept_and_a_repeated_file_adds_none() {
         let mut app = App::default();
         (1..=8).for_each(|content| app.deploy(file(content)).unwrap());
@@ -184,6 +254,6 @@ mod tests {
         [9, 9].into_iter().for_each(|content| app.deploy(file(content)).unwrap());
         assert_eq!(Vec::from_iter(app.versions.iter().map(|it| it.number)), [1, 3, 4, 5, 6, 7, 8, 9]);
         assert_eq!(app.activate(2).unwrap_err().code, Code::NoSuchJob);
-        assert_eq!(app.register(&file(1).tasks).unwrap_err().code, Code::ConditionFailed);
+        assert_eq!(app.register(&file(1).tasks, &Functions::new()).unwrap_err().code, Code::ConditionFailed);
     }
 }

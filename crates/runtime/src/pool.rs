@@ -46,14 +46,14 @@ impl Pool {
     pub async fn compute<T: Send + 'static>(&self, job: impl FnOnce(&Heartbeat) -> T + Send + 'static) -> Result<T> {
         let _permit = self.steps.acquire().await;
         let watched = Heartbeat::default();
-        let heartbeat = watched.clone();
-        let mut running = std::pin::pin!(self.run(move || job(&heartbeat)));
+        let (heartbeat, cancellation) = (watched.clone(), Cancellation::default());
+        let mut running = std::pin::pin!(self.run(cancellation.clone(), move || job(&heartbeat)));
         let mut seen = None;
         loop {
             if let Ok(result) = clock::timeout(STUCK_AFTER / 2, &mut running).await {
                 return result;
             }
-            let beats = watched.0.load(Relaxed);
+            let beats = watched.0.load(Relaxed) + cancellation.waits();
             seen = match seen {
                 Some((before, true)) if before == beats => {
                     let what = format!("an operator has spent more than {} s on one event", STUCK_AFTER.as_secs());
@@ -69,12 +69,15 @@ impl Pool {
     /// Runs a source's or sink's job, which may block.
     pub async fn io<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let _permit = self.io.acquire().await;
-        self.run(job).await
+        self.run(Cancellation::default(), job).await
     }
 
     /// Dropping the future cancels the job.
-    async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-        let cancellation = Cancellation::default();
+    async fn run<T: Send + 'static>(
+        &self,
+        cancellation: Cancellation,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
         let _waiting = cancellation.on_drop();
         run_on(&self.threads, ThreadKind::Bulk, move || cancellation.run(job)).await
     }

@@ -7,6 +7,7 @@
 mod caller;
 mod entries;
 mod errors;
+pub mod functions;
 mod host;
 mod leases;
 mod login;

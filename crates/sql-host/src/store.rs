@@ -2,6 +2,7 @@
 
 use super::host::{PeerHost, change_metadata, unless_absent};
 use crate::errors::of_statement;
+use crate::functions;
 use crate::rows::{REQUEST_ROWS, act, execute, require_version};
 use keystead_base::error::{Code, Error};
 use keystead_base::types::table::{Action, shard_beside};
@@ -20,6 +21,15 @@ use serde_json::{Value as Json, json};
 impl Store for PeerHost {
     fn state_of(&self, job: &str) -> Option<&'static str> {
         Some(self.node().ok()?.directory.view().extensions.pipelines.get(job)?.row.state.name())
+    }
+
+    fn functions(&self) -> session::AppFunctions {
+        self.node().map(|node| functions::of_apps(&node.directory.view())).unwrap_or_default()
+    }
+
+    async fn name_function(&self, name: &str, function: Option<&str>) -> session::Result<()> {
+        self.call(|node| async move { change_metadata(&node, &|view| functions::rename(view, name, function)).await })
+            .await
     }
 
     fn has_map(&self, map: &str) -> bool {

@@ -32,7 +32,9 @@ mod values;
 pub mod view;
 mod watch;
 
-pub use admin::apps::{app_from_wire, app_list_from_wire, app_to_wire, worker_to_wire};
+pub use admin::apps::{
+    app_from_wire, app_list_from_wire, app_to_wire, function_to_wire, functions_from_wire, worker_to_wire,
+};
 pub use admin::doctor::{checkup_from_wire, checkup_to_wire};
 pub use admin::movement::{pause_from_wire, pause_to_wire, rebalance_from_wire, rebalance_to_wire};
 pub use admin::partitioning::{partitioning_from_wire, partitioning_to_wire};

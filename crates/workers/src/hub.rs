@@ -1,6 +1,7 @@
 //! Connects a peer to its workers.
 
 use crate::app::LocalApp;
+use crate::functions::Checker;
 use crate::link::unavailable;
 use crate::{deployed, service, tasks};
 use keystead_base::clock;
@@ -10,7 +11,7 @@ use keystead_base::types::TaskPayload;
 use keystead_meta::apps::App;
 use keystead_node::Node;
 use keystead_partition::TaskCall;
-use keystead_partition::compute::{ExternalTasks, Handled, TaskContext};
+use keystead_partition::compute::{ExternalTasks, Handled, Registry, TaskContext};
 use keystead_wire::report::WorkerInfo;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -37,14 +38,27 @@ pub struct Hub {
     pub(crate) options: Options,
     pub(crate) limits: Limits,
     /// The tasks that are compiled into this peer.
-    pub(crate) compiled: Vec<String>,
+    compiled: OnceLock<Vec<String>>,
+    /// Set if the peer has SQL.
+    pub sql: OnceLock<Checker>,
     node: OnceLock<Weak<Node>>,
     apps: Mutex<BTreeMap<String, Arc<LocalApp>>>,
 }
 
 impl Hub {
-    pub fn new(options: Options, limits: Limits, compiled: Vec<String>) -> Arc<Self> {
-        Arc::new(Hub { options, limits, compiled, node: OnceLock::new(), apps: Mutex::default() })
+    pub fn new(options: Options, limits: Limits) -> Arc<Self> {
+        let (compiled, sql, node, apps) = Default::default();
+        Arc::new(Hub { options, limits, compiled, sql, node, apps })
+    }
+
+    /// Takes the tasks that a complete registry does not have.
+    pub fn extend(self: &Arc<Self>, registry: &mut Registry) {
+        self.compiled.get_or_init(|| registry.names());
+        registry.set_external(self.clone());
+    }
+
+    pub(crate) fn is_compiled(&self, task: &String) -> bool {
+        self.compiled.get().is_some_and(|compiled| compiled.contains(task))
     }
 
     /// Starts to run the node's deployed apps, and adds the services `Workers` and `Apps`.
@@ -81,9 +95,18 @@ impl Hub {
             1.. if self.options.python.is_none() => "the peer was started without --worker-python".to_owned(),
             _ => info.problem,
         };
-        let hidden = app.tasks.iter().find(|task| self.compiled.contains(task));
+        let hidden = app.tasks.iter().find(|task| self.is_compiled(task));
         let problem = hidden.map_or(problem, |task| format!("the peer runs its own task {task:?} instead"));
         WorkerInfo { app: name.to_owned(), peer: node.settings.name.clone(), problem, ..info }
+    }
+
+    /// The error of a call for which an app has no worker here.
+    pub(crate) fn no_worker(&self, name: &str, needed: String) -> Error {
+        self.local(name).note_miss(needed);
+        let info = |node: Arc<Node>| Some(self.info(&node, name, node.directory.view().extensions.apps.get(name)?));
+        let WorkerInfo { peer, problem, .. } = self.node().ok().and_then(info).unwrap_or_default();
+        let why = if problem.is_empty() { "it has not connected yet" } else { &problem };
+        unavailable(format!("app {name} has no worker on peer {peer}: {why}"))
     }
 
     fn report(&self, log_of: &str) -> Vec<WorkerInfo> {
@@ -108,14 +131,11 @@ impl ExternalTasks for Hub {
 
     fn run(&self, context: &mut TaskContext<'_>, call: &TaskCall) -> Handled<TaskPayload> {
         let view = self.node()?.directory.view();
-        let owner = view.extensions.apps.all().find(|(_, app)| app.tasks.contains(&call.name));
-        let (name, app) = owner.ok_or_else(|| Error::new(Code::NoSuchTask, "the task's app has been removed"))?;
+        let owner = view.extensions.apps.owner(&call.name);
+        let name = owner.ok_or_else(|| Error::new(Code::NoSuchTask, "the task's app has been removed"))?;
         let local = self.local(name);
-        let Some(link) = local.worker_for(&call.name) else {
-            let WorkerInfo { peer, problem, .. } = self.info(&*self.node()?, name, app);
-            let why = if problem.is_empty() { "none that has the task has connected yet" } else { &problem };
-            return Err(unavailable(format!("app {name} has no worker on peer {peer}: {why}")).into());
-        };
+        let link = local.worker_for(|link| link.tasks.contains(&call.name));
+        let link = link.ok_or_else(|| self.no_worker(name, format!("the task {:?}", call.name)))?;
         let began = clock::Instant::now();
         let outcome = tasks::run(&link, &local.used_maps, context, call, &self.limits);
         local.count_call(began.elapsed(), outcome.is_err());

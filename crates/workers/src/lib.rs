@@ -9,6 +9,7 @@
 
 mod app;
 mod deployed;
+mod functions;
 mod hub;
 mod link;
 mod losses;

@@ -1,12 +1,13 @@
 //! The stream to one worker, with its open calls.
 
+use crate::functions::Checker;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use grid_proto::keystead::v1::{self, from_worker, to_worker};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_wire as wire;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -16,9 +17,13 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-pub(crate) const MAX_MESSAGE_BYTES: usize = 4 << 20;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;
 const MAX_CALLS: usize = 32;
-const MAX_TASKS: usize = 256;
+/// The other calls are kept for tasks.
+const MAX_PATIENT_CALLS: usize = 16;
+/// How often a patient call asks whether it is still awaited.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_FUNCTIONS: usize = 256;
 const HELLO_WITHIN: Duration = Duration::from_secs(10);
 
 pub(crate) type Outgoing = BoxStream<'static, Result<v1::ToWorker, Status>>;
@@ -26,9 +31,12 @@ pub(crate) type Outgoing = BoxStream<'static, Result<v1::ToWorker, Status>>;
 pub(crate) struct Link {
     pub(crate) version: u32,
     pub(crate) tasks: BTreeSet<String>,
+    /// By name, in lower case.
+    pub(crate) functions: BTreeMap<String, v1::FunctionDeclaration>,
     outgoing: mpsc::Sender<v1::ToWorker>,
     /// `None` once the link has ended.
     calls: Mutex<Option<BTreeMap<u64, SyncSender<from_worker::Body>>>>,
+    call_ended: Condvar,
     last_call: AtomicU64,
     ended: watch::Sender<Option<Error>>,
 }
@@ -43,17 +51,23 @@ pub(crate) fn unavailable(what: impl Into<String>) -> Error {
 }
 
 /// Reads a stream's first message.
-pub(crate) async fn hello(incoming: &mut Streaming<v1::FromWorker>) -> Result<v1::WorkerHello> {
-    let hello = match clock::timeout(HELLO_WITHIN, incoming.message()).await {
+pub(crate) async fn hello(incoming: &mut Streaming<v1::FromWorker>, sql: Option<Checker>) -> Result<v1::WorkerHello> {
+    let mut hello = match clock::timeout(HELLO_WITHIN, incoming.message()).await {
         Ok(Ok(Some(v1::FromWorker { body: Some(from_worker::Body::Hello(hello)), .. }))) => hello,
         Ok(Ok(_)) => return Err(violation("did not begin with hello")),
         _ => return Err(Error::new(Code::NotReady, "the worker's hello has not arrived")),
     };
-    if !(1..=MAX_TASKS).contains(&hello.tasks.len()) {
-        let what = format!("the worker has {} tasks", hello.tasks.len());
-        return Err(Error::new(Code::InvalidRequest, what).remedy(format!("give an app 1 to {MAX_TASKS}")));
+    let count = hello.tasks.len() + hello.functions.len();
+    if !(1..=MAX_FUNCTIONS).contains(&count) {
+        let what = format!("the worker has {count} tasks and functions");
+        return Err(Error::new(Code::InvalidRequest, what).remedy(format!("give an app 1 to {MAX_FUNCTIONS}")));
     }
     hello.tasks.iter().try_for_each(|task| wire::check_name("task", task))?;
+    let without_sql =
+        || Error::new(Code::InvalidRequest, "the app has SQL functions, but the peer is built without SQL");
+    if !hello.functions.is_empty() {
+        sql.ok_or_else(|| without_sql().remedy("put its tasks into an app of their own"))?(&mut hello.functions)?;
+    }
     Ok(hello)
 }
 
@@ -69,7 +83,9 @@ impl Link {
         let link = Arc::new(Link {
             version: hello.version,
             tasks: hello.tasks.into_iter().collect(),
+            functions: hello.functions.into_iter().map(|it| (it.name.to_lowercase(), it)).collect(),
             outgoing,
+            call_ended: Condvar::new(),
             calls: Mutex::new(Some(BTreeMap::new())),
             last_call: AtomicU64::new(0),
             ended: watch::Sender::new(None),
@@ -136,48 +152,82 @@ impl Link {
         unavailable(format!("the call lost its worker, and had no effect: {reason}"))
     }
 
-    pub(crate) fn call(&self, limit: Duration) -> Result<Call<'_>> {
-        let (id, (sender, replies)) = (self.last_call.fetch_add(1, Relaxed) + 1, sync_channel(1));
+    /// Opens a call, unless `most` are open and none ends within `wait`.
+    fn try_call(self: &Arc<Self>, limit: Duration, most: usize, wait: Duration) -> Result<Option<Call>> {
         let mut calls = self.calls.lock();
+        self.call_ended.wait_while_for(&mut calls, |calls| calls.as_ref().is_some_and(|it| it.len() >= most), wait);
         let calls = calls.as_mut().ok_or_else(|| self.lost())?;
-        if calls.len() >= MAX_CALLS {
-            return Err(Error::new(Code::Overloaded, format!("the worker has {MAX_CALLS} open calls")));
-        }
-        calls.insert(id, sender);
-        Ok(Call { link: self, id, replies, began: Instant::now(), limit })
+        Ok((calls.len() < most).then(|| {
+            let (id, (sender, replies)) = (self.last_call.fetch_add(1, Relaxed) + 1, sync_channel(1));
+            calls.insert(id, sender);
+            Call { link: self.clone(), id, replies, began: Instant::now(), limit }
+        }))
+    }
+
+    pub(crate) fn call(self: &Arc<Self>, limit: Duration) -> Result<Call> {
+        self.try_call(limit, MAX_CALLS, Duration::ZERO)?
+            .ok_or_else(|| Error::new(Code::Overloaded, format!("the worker has {MAX_CALLS} open calls")))
+    }
+
+    /// A call of one exchange, which waits for its turn.
+    pub(crate) fn call_patiently(
+        self: &Arc<Self>,
+        body: to_worker::Body,
+        limit: Duration,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<from_worker::Body> {
+        let cancelled = || Error::new(Code::TaskCancelled, "the call was cancelled");
+        let polls = || std::iter::from_fn(|| is_awaited().then_some(POLL_INTERVAL));
+        let call = polls().find_map(|wait| self.try_call(limit, MAX_PATIENT_CALLS, wait).transpose());
+        let call = call.ok_or_else(cancelled)??;
+        self.send(call.id, body);
+        polls().find_map(|wait| call.receive(wait)).unwrap_or_else(|| {
+            // The worker continues, so the call keeps its place and its time limit.
+            drop(std::thread::Builder::new().name("keystead-call".to_owned()).spawn(move || call.receive(limit)));
+            Err(cancelled())
+        })
     }
 }
 
-pub(crate) struct Call<'a> {
-    link: &'a Link,
+pub(crate) struct Call {
+    link: Arc<Link>,
     id: u64,
     replies: Receiver<from_worker::Body>,
     began: Instant,
     limit: Duration,
 }
 
-impl Call<'_> {
+impl Call {
     /// Sends a message, and blocks until the worker's next one.
     pub(crate) fn exchange(&self, body: to_worker::Body) -> Result<from_worker::Body> {
         self.link.send(self.id, body);
-        let left = self.limit.checked_sub(self.began.elapsed()).ok_or(RecvTimeoutError::Timeout);
-        left.and_then(|left| self.replies.recv_timeout(left)).map_err(|error| match error {
-            RecvTimeoutError::Disconnected => self.link.lost(),
-            RecvTimeoutError::Timeout => {
-                let what = format!("a function ran longer than its {} ms", self.limit.as_millis());
-                let overrun = Error::new(Code::TaskOverrun, what).remedy("make the function shorter");
-                // Only the end of its process can stop it.
-                self.link.end(overrun.clone());
-                overrun
-            }
-        })
+        self.receive(self.limit).unwrap_or_else(|| Err(self.overrun()))
+    }
+
+    /// `None` if the call is still open after `wait`.
+    fn receive(&self, wait: Duration) -> Option<Result<from_worker::Body>> {
+        let Some(left) = self.limit.checked_sub(self.began.elapsed()) else { return Some(Err(self.overrun())) };
+        match self.replies.recv_timeout(left.min(wait)) {
+            Ok(body) => Some(Ok(body)),
+            Err(RecvTimeoutError::Disconnected) => Some(Err(self.link.lost())),
+            Err(RecvTimeoutError::Timeout) => (left <= wait).then(|| Err(self.overrun())),
+        }
+    }
+
+    fn overrun(&self) -> Error {
+        let what = format!("a function ran longer than its {} ms", self.limit.as_millis());
+        let overrun = Error::new(Code::TaskOverrun, what).remedy("make the function shorter");
+        // Only the end of its process can stop it.
+        self.link.end(overrun.clone());
+        overrun
     }
 }
 
-impl Drop for Call<'_> {
+impl Drop for Call {
     fn drop(&mut self) {
         if let Some(calls) = &mut *self.link.calls.lock() {
             calls.remove(&self.id);
         }
+        self.link.call_ended.notify_one();
     }
 }

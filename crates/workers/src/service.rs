@@ -79,16 +79,16 @@ impl Session {
         reply(running.await.unwrap_or_else(|_| Err(Error::internal("the change of an app was interrupted"))))
     }
 
-    /// The app after an edit. One without tasks does not exist.
+    /// The app after an edit.
     fn edited(&self, view: &MetaView, name: &str, edit: Edit<'_>) -> Result<Option<App>> {
         let mut app = view.extensions.apps.get(name).cloned().unwrap_or_default();
         edit(&mut app).map_err(|error| error.at(format!("app {name}")))?;
         let is_reserved = |task: &str| ["keystead.", "keystead:"].iter().any(|prefix| task.starts_with(prefix));
-        match app.tasks.iter().find(|task| self.hub.compiled.contains(task) || is_reserved(task)) {
+        match app.tasks.iter().find(|task| self.hub.is_compiled(task) || is_reserved(task)) {
             Some(task) => {
                 Err(Error::new(Code::InvalidName, format!("the task {task:?} is built in")).remedy("rename yours"))
             }
-            None => Ok(Some(app).filter(|app| !app.tasks.is_empty())),
+            None => Ok(Some(app).filter(|app| !app.is_empty())),
         }
     }
 
@@ -120,7 +120,7 @@ impl Session {
     async fn deploy(self, request: v1::DeployAppRequest) -> Result<v1::AppInfo> {
         let v1::DeployAppRequest { app: name, file_name, content } = request;
         let mut version = files::describe(file_name, &content)?;
-        version.tasks = deployed::try_out(&self.hub, &version, &content).await?;
+        (version.tasks, version.functions) = deployed::try_out(&self.hub, &version, &content).await?;
         version.deployed_ms = self.node.hosting.parts.ports.clock.unix_ms();
         let edit: Edit<'_> = &|app| app.deploy(version.clone());
         // A file that would be refused is not stored.
@@ -144,7 +144,8 @@ impl Session {
     /// Admits a worker that a user runs.
     async fn register(self, hello: v1::WorkerHello, incoming: Streaming<v1::FromWorker>) -> Result<Outgoing> {
         let (name, tasks) = (hello.app.clone(), BTreeSet::from_iter(hello.tasks.iter().cloned()));
-        self.change(&name, &|app| app.register(&tasks)).await?;
+        let functions = wire::functions_from_wire(hello.functions.clone());
+        self.change(&name, &|app| app.register(&tasks, &functions)).await?;
         let Session { hub, node, caller } = self;
         let (link, outgoing) = Link::open(&node.settings.name, hello, incoming);
         let local = hub.local(&name);
@@ -203,7 +204,8 @@ impl v1::workers_server::Workers for Edge {
 
     async fn serve(&self, request: Request<Streaming<v1::FromWorker>>) -> Reply<Outgoing> {
         let (session, mut incoming) = self.session(request)?;
-        let hello = link::hello(&mut incoming).await.map_err(|error| wire::status(&error))?;
+        let hello =
+            link::hello(&mut incoming, self.hub.sql.get().cloned()).await.map_err(|error| wire::status(&error))?;
         session.audited(hello.app.clone(), |session, _| session.register(hello, incoming)).await
     }
 }
@@ -230,7 +232,7 @@ impl v1::apps_server::Apps for Edge {
     async fn remove(&self, request: Request<v1::RemoveAppRequest>) -> Reply<v1::RemoveAppReply> {
         let (session, v1::RemoveAppRequest { app }) = self.session(request)?;
         let clear: Edit<'static> = &|app| {
-            app.tasks.clear();
+            *app = App::default();
             Ok(())
         };
         session.audited(app, |session, name| async move { session.change(&name, clear).await }).await?;

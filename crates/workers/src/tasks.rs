@@ -12,6 +12,7 @@ use keystead_partition::compute::{Handled, TaskContext, TaskError};
 use keystead_wire as wire;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Precedes the lines of a stack trace in an error.
@@ -43,7 +44,7 @@ impl UsedMaps {
 }
 
 pub(crate) fn run(
-    link: &Link,
+    link: &Arc<Link>,
     used: &UsedMaps,
     context: &mut TaskContext<'_>,
     task: &TaskCall,
@@ -58,7 +59,7 @@ pub(crate) fn run(
             from_worker::Body::Read(request) => request,
             from_worker::Body::Effects(effects) => return Ok(apply(context, effects, limits)?),
             from_worker::Body::Failure(failure) => return Err(error_of(&failure, read_errors)),
-            from_worker::Body::Hello(_) => return Err(violation("sent hello within a call").into()),
+            _ => return Err(violation("sent a message that is no part of a task's call").into()),
         };
         next = to_worker::Body::Entries(match read(context, &request, limits) {
             Ok(entries) => {
@@ -122,14 +123,29 @@ fn read(context: &mut TaskContext<'_>, request: &v1::TaskRead, limits: &Limits) 
         None => Vec::new(),
         Some(What::Get(key)) => one(key, context.get_value(name, key)?),
         Some(What::Replicated(key)) => one(key, context.replicated(name).get_value(key)?.0),
-        Some(What::Scan(prefix)) => context.scan(name, prefix, (request.limit as usize).min(MAX_SCANNED + 1))?,
+        Some(What::Scan(prefix)) => scan(context, name, prefix, (request.limit as usize).min(MAX_SCANNED + 1))?,
     };
-    let bytes: usize = found.iter().map(|(key, value)| key.len() + value.data.len()).sum();
-    if bytes > MAX_READ_BYTES || found.len() > MAX_SCANNED {
+    if bytes_of(&found) > MAX_READ_BYTES || found.len() > MAX_SCANNED {
         let what = format!("a task reads at most {MAX_SCANNED} entries and {MAX_READ_BYTES} bytes at a time");
         return Err(Error::new(Code::TooLarge, what).remedy("scan with a limit or a longer prefix"));
     }
     Ok(entries(map, found))
+}
+
+fn bytes_of(found: &[(Bytes, Value)]) -> usize {
+    found.iter().map(|(key, value)| key.len() + value.data.len()).sum()
+}
+
+/// Reads more each time, so that a scan of large values is refused before it has loaded them all.
+fn scan(context: &mut TaskContext<'_>, map: &str, prefix: &[u8], limit: usize) -> Result<Vec<(Bytes, Value)>> {
+    let mut count = limit.min(128);
+    loop {
+        let found = context.scan(map, prefix, count)?;
+        if found.len() < count || count == limit || bytes_of(&found) > MAX_READ_BYTES {
+            return Ok(found);
+        }
+        count = limit.min(count * 4);
+    }
 }
 
 fn apply(context: &mut TaskContext<'_>, effects: v1::TaskEffects, limits: &Limits) -> Result<TaskPayload> {
@@ -168,7 +184,7 @@ pub(crate) fn shortened_trace(trace: &str) -> String {
 }
 
 /// Leaves out the middle of a long text: Java's traces begin with the failing line, and Python's end with it.
-fn shortened(text: &str, most: usize) -> String {
+pub(crate) fn shortened(text: &str, most: usize) -> String {
     if text.len() <= most {
         return text.to_owned();
     }

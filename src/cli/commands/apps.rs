@@ -85,14 +85,25 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 }
 
 pub(crate) async fn deploy(args: &DeployArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let (content, file_name) = (read(&args.file)?, args.file.file_name().unwrap_or_default().to_string_lossy());
-    let stem = file_name.split(if file_name.ends_with(".whl") { '-' } else { '.' }).next().unwrap_or_default();
+    let content = read(&args.file)?;
     let client = security.connect(&args.connection).await?;
-    let progress = spinner("trying and storing the file");
-    let app = client.deploy_app(args.name.as_deref().unwrap_or(stem), &file_name, content.into()).await?;
-    drop(progress);
+    let app = store(&client, &args.file, args.name.as_deref(), content).await?;
     let silent = if args.no_wait { Vec::new() } else { roll_out(&client, &app).await? };
     print_active(&app, &silent, &args.connection, out)
+}
+
+/// Deploys a file under its own name, and prints nothing.
+#[cfg(feature = "sql")]
+pub(super) async fn deploy_and_wait(client: &Client, file: &Path) -> Result<()> {
+    let app = store(client, file, None, read(file)?).await?;
+    roll_out(client, &app).await.map(drop)
+}
+
+async fn store(client: &Client, file: &Path, name: Option<&str>, content: Vec<u8>) -> Result<AppInfo> {
+    let file_name = file.file_name().unwrap_or_default().to_string_lossy();
+    let stem = file_name.split(if file_name.ends_with(".whl") { '-' } else { '.' }).next().unwrap_or_default();
+    let _progress = spinner("trying and storing the file");
+    client.deploy_app(name.unwrap_or(stem), &file_name, content.into()).await
 }
 
 /// Waits until every peer that answers runs the version, and returns the others.
@@ -130,14 +141,19 @@ fn print_silent(peers: &[String], out: &mut (dyn Write + Send)) -> Result<()> {
     peers.iter().try_for_each(|peer| output::line(out, &format!("peer {peer} has not answered")))
 }
 
+fn function_names(app: &AppInfo) -> String {
+    Vec::from_iter(app.functions.iter().map(|function| function.name.as_str())).join(", ")
+}
+
 fn print_active(app: &AppInfo, silent: &[String], connection: &Connection, out: &mut (dyn Write + Send)) -> Result<()> {
     if connection.json {
         let mut fields = json!(app);
         fields["silent_peers"] = json!(silent);
         return output::json(out, &fields);
     }
-    let AppInfo { name, active_version, tasks, .. } = app;
-    output::line(out, &format!("{name} is at version {active_version}; tasks: {}", tasks.join(", ")))?;
+    let lists = [("tasks", app.tasks.join(", ")), ("functions", function_names(app))];
+    let lists = lists.map(|(kind, names)| if names.is_empty() { names } else { format!("; {kind}: {names}") });
+    output::line(out, &format!("{} is at version {}{}", app.name, app.active_version, lists.concat()))?;
     print_silent(silent, out)
 }
 
@@ -189,9 +205,14 @@ fn print_list(list: &AppList, out: &mut (dyn Write + Send)) -> Result<()> {
     let app = |app: &AppInfo| {
         let stored = Vec::from_iter(app.versions.iter().map(|version| version.number.to_string()));
         let active = if stored.is_empty() { "run by users".to_owned() } else { app.active_version.to_string() };
-        vec![app.name.clone(), active, stored.join(", "), app.tasks.join(", ")]
+        vec![app.name.clone(), active, stored.join(", "), app.tasks.join(", "), function_names(app)]
     };
-    output::table(out, &["APP", "VERSION", "STORED", "TASKS"], &[], &Vec::from_iter(list.apps.iter().map(app)))?;
+    output::table(
+        out,
+        &["APP", "VERSION", "STORED", "TASKS", "FUNCTIONS"],
+        &[],
+        &Vec::from_iter(list.apps.iter().map(app)),
+    )?;
     output::line(out, "")?;
     let worker = |it: &WorkerInfo| {
         let version = it.version.map_or("-".to_owned(), |version| version.to_string());

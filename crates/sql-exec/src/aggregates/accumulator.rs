@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct Accumulator {
     call: Arc<Call>,
-    state: State,
+    pub(super) state: State,
     /// For `DISTINCT`: the arguments, each with the number of its first arrival and its count.
     seen: HashMap<Row, (usize, u64)>,
 }

@@ -3,7 +3,7 @@
 use super::function::{Function, result_type, unknown};
 use super::numbers;
 use crate::data::{SqlType, Value, codec};
-use crate::functions::Functions;
+use crate::functions::{Functions, workers};
 use crate::plan::Aggregate;
 use keystead_stream::engine::varint;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -64,6 +64,8 @@ pub(crate) struct Call {
     pub(crate) is_distinct: bool,
     filter: Option<usize>,
     skips_nulls: bool,
+    /// Whether its owner calls [`Call::settle`], so that a worker gets many changes at a time.
+    pub(crate) is_batched: bool,
     pub(super) types: Vec<SqlType>,
     pub(super) ty: SqlType,
 }
@@ -71,12 +73,20 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn new(aggregate: &Aggregate, input: &[SqlType], functions: &Functions) -> Result<Self> {
         let name = aggregate.function.as_str();
+        if let Some(name) = name.strip_prefix(workers::STORED) {
+            let types = Vec::from_iter(aggregate.arguments.iter().filter_map(|at| input.get(*at).cloned()));
+            return Call::of(
+                Function::Custom(functions.worker_aggregate(name, &types, &aggregate.ty)?),
+                aggregate,
+                input,
+            );
+        }
         let function = functions.aggregate(name).map(Function::Custom).or_else(|| Function::built_in(name));
         Call::of(function.ok_or_else(|| unknown(name))?, aggregate, input)
     }
 
     pub(super) fn of(function: Function, aggregate: &Aggregate, input: &[SqlType]) -> Result<Self> {
-        let name = aggregate.function.to_uppercase();
+        let name = aggregate.function.trim_start_matches(workers::STORED).to_uppercase();
         if aggregate.arguments.iter().chain(&aggregate.filter).any(|column| *column >= input.len()) {
             return Err(Error::new(ErrorKind::Invalid, format!("{name} reads a column that does not exist")));
         }
@@ -94,10 +104,22 @@ impl Call {
             is_distinct: aggregate.distinct && !ignores_repeats,
             filter: aggregate.filter,
             skips_nulls: !matches!(function, Function::ArrayAgg | Function::Single | Function::Custom(_)),
+            is_batched: false,
             function,
             types,
             ty: aggregate.ty.clone(),
         })
+    }
+
+    /// For an owner that settles it.
+    pub(crate) fn batched(self) -> Self {
+        Call { is_batched: matches!(&self.function, Function::Custom(function) if function.defers()), ..self }
+    }
+
+    /// Applies the changes that these states have only noted.
+    pub(crate) fn settle<'a>(&self, states: impl IntoIterator<Item = &'a mut State>) -> Result<()> {
+        let Function::Custom(function) = &self.function else { return Ok(()) };
+        function.settle(&mut states.into_iter().map(|state| &mut state.value))
     }
 
     /// What its state depends on.
@@ -139,8 +161,9 @@ impl Call {
         match &self.function {
             Function::Custom(function) => {
                 let arguments: Vec<Value> = columns.iter().map(|column| row[*column].clone()).collect();
-                let state = &mut state.value;
-                return if adds { function.add(state, &arguments) } else { function.retract(state, &arguments) };
+                let value = &mut state.value;
+                if adds { function.add(value, &arguments) } else { function.retract(value, &arguments) }?;
+                return self.settle((!self.is_batched).then_some(state));
             }
             // This also drops the rounding errors of floating-point numbers.
             _ if state.count == 0 => state.value = Value::Null,
@@ -198,7 +221,7 @@ impl Call {
             Function::Custom(function) => function.merge(&mut state.value, &other.value)?,
         }
         state.count += other.count;
-        Ok(())
+        self.settle((!self.is_batched).then_some(state))
     }
 
     #[inline]

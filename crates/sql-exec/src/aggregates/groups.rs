@@ -31,7 +31,7 @@ fn passes(filter: Option<&BooleanArray>, at: usize) -> bool {
 impl Groups {
     /// A call without any group.
     pub fn new(function: Function, aggregate: &Aggregate, input: &[SqlType]) -> Result<Self> {
-        Ok(Groups { call: Arc::new(Call::of(function, aggregate, input)?), groups: Vec::new(), bytes: 0 })
+        Ok(Groups { call: Arc::new(Call::of(function, aggregate, input)?.batched()), groups: Vec::new(), bytes: 0 })
     }
 
     /// Whether rows can be removed again.
@@ -73,6 +73,14 @@ impl Groups {
             if let Some(state) = state {
                 self.change(groups.map_or(0, |groups| groups[at]), |group| group.merge_encoded(state))?;
             }
+        }
+        self.settle()
+    }
+
+    fn settle(&mut self) -> Result<()> {
+        if self.call.is_batched {
+            self.call.settle(self.groups.iter_mut().map(|group| &mut group.state))?;
+            self.bytes = self.groups.iter().map(Accumulator::bytes).sum();
         }
         Ok(())
     }
@@ -128,6 +136,6 @@ impl Groups {
             row.extend(columns.iter_mut().map(|column| std::mem::take(&mut column[at])));
             self.change(group, |group| group.update(&row, adds))?;
         }
-        Ok(())
+        self.settle()
     }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// The bytes that a value owns.
 #[inline]
-pub(crate) fn of_value(value: &Value) -> usize {
+pub fn of_value(value: &Value) -> usize {
     match value {
         Value::Text(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),

@@ -22,8 +22,15 @@ const MAX_DEPTH: usize = 64;
 
 /// Appends a row.
 #[inline]
-pub(crate) fn put_row(out: &mut Vec<u8>, row: &[Value]) {
+pub fn put_row(out: &mut Vec<u8>, row: &[Value]) {
     row.iter().for_each(|value| put_value(out, value));
+}
+
+/// The same for equal rows.
+pub fn hash_row(row: &[Value]) -> [u8; 16] {
+    let mut canonical = Vec::new();
+    row.iter().for_each(|value| put_key(&mut canonical, value));
+    xxhash_rust::xxh3::xxh3_128(&canonical).to_be_bytes()
 }
 
 /// Appends a value.
@@ -86,7 +93,7 @@ pub(crate) fn put_text(out: &mut Vec<u8>, value: &str) {
 
 /// Decodes all of `bytes` and appends the values to `row`.
 #[inline]
-pub(crate) fn read_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
+pub fn read_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
     while !bytes.is_empty() {
         row.push(take_value(&mut bytes)?);
     }

@@ -5,7 +5,8 @@ pub mod arrow;
 pub mod calendar;
 #[doc(hidden)]
 pub mod cells;
-pub(crate) mod codec;
+#[doc(hidden)]
+pub mod codec;
 #[doc(hidden)]
 pub mod decimal;
 pub mod json;

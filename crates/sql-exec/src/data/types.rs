@@ -85,6 +85,12 @@ impl SqlType {
         matches!(self, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_))
     }
 
+    /// The fields of a `ROW`; none for another type.
+    #[doc(hidden)]
+    pub fn fields(&self) -> &[Column] {
+        if let SqlType::Row(fields) = self { fields } else { &[] }
+    }
+
     pub(crate) fn integer_bits(&self) -> Option<u32> {
         match self {
             SqlType::TinyInt => Some(8),

@@ -8,7 +8,7 @@ use super::stage::{self, Inputs};
 use super::steps::{Calc, Edge, Key, Step};
 use super::volatile::{self, consumers, is_stateless};
 use super::windows;
-use crate::data::{Column, SqlType};
+use crate::data::{Column, SqlType, Value, codec};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::operators::{self, Built};
@@ -56,6 +56,7 @@ pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, L
     volatile::check_updates(plan)?;
     let graph = Graph { on_error: plan.on_error, ..Graph::default() };
     let (code, places, layout) = Default::default();
+    let functions = &functions.refusing_calls(true);
     let mut builder = Builder { plan, functions, graph, code, places, layout, steps: 0 };
     builder.add_nodes()?;
     let key_columns = builder.key_columns();
@@ -107,6 +108,8 @@ fn stage_name(op: &Op) -> (&'static str, &'static str) {
         Op::Join(_) => ("join", "join"),
         Op::LookupJoin(_) => ("lookup", "lookup join"),
         Op::Match(_) => ("match", "pattern matching"),
+        Op::Calc { .. } => ("call", "functions of workers"),
+        Op::Process(_) => ("process", "process function"),
         _ => ("normalize", "upserts to changes"),
     }
 }
@@ -211,7 +214,13 @@ impl Builder<'_> {
                 Op::Normalize(_) => tables::normalize(self.plan, index)?,
                 _ => operators::build(self.plan, index, self.functions)?,
             };
-            let keys = built.keys.iter().cloned().map(Key::Columns).collect();
+            let keys = match node.op {
+                // A retraction must find what was stored for its row.
+                Op::Calc { .. } if node.updating && self.plan.nodes[node.inputs[0]].unique_key.is_none() => {
+                    vec![Key::Custom(Arc::new(|row: &[Value], key| key.extend(&codec::hash_row(row)[..2])))]
+                }
+                _ => built.keys.iter().cloned().map(Key::Columns).collect(),
+            };
             stages.insert(index, (built, keys));
         }
         Ok(stages)
@@ -366,7 +375,9 @@ impl Builder<'_> {
                 Some(Place::Stage { at, keys, inputs, .. }) => {
                     inputs.push((input, columns[..].into()));
                     let key = keys.get(input).cloned().ok_or_else(|| invalid("an operator has no key for an input"))?;
-                    (*at, Routing::Keyed, Step::Edge(Edge::new(0, key)))
+                    // Later operators may rely on the order of a split's rows.
+                    let keeps_order = matches!(node.op, Op::Calc { .. }) && !node.updating;
+                    (*at, if keeps_order { Routing::Forward } else { Routing::Keyed }, Step::Edge(Edge::new(0, key)))
                 }
                 Some(Place::Sink(Some(first))) => first.clone(),
                 _ => continue,

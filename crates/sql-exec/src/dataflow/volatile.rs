@@ -22,7 +22,7 @@ pub(super) fn consumers(plan: &Plan, node: usize) -> impl Iterator<Item = (usize
 pub(crate) fn is_stateless(op: &Op) -> bool {
     match op {
         Op::AssignWindows(assign) => !matches!(assign.window, Window::Session { .. }),
-        op => matches!(op, Op::Calc { .. } | Op::Unnest { .. } | Op::Union),
+        op => matches!(op, Op::Calc { .. } | Op::Unnest { .. } | Op::Union) && !op.runs_in_workers(),
     }
 }
 
@@ -47,7 +47,7 @@ pub(super) fn is_replayable(plan: &Plan, source: usize, keys: &dyn Fn(usize, usi
             let varies = |expr: &Expr| expr.is_volatile() || expr.columns().iter().any(is_varying);
             let is_safe = match &node.op {
                 // Anything but a copy of a varying value might fail at one reading only.
-                Op::Calc { filter, projection } => {
+                Op::Calc { filter, projection } if is_stateless(&node.op) => {
                     let is_copy = |expr: &Expr| expr.is_clock() || matches!(expr, Expr::Column(_));
                     !filter.iter().any(varies) && projection.iter().all(|expr| is_copy(expr) || !varies(expr))
                 }
@@ -60,8 +60,8 @@ pub(super) fn is_replayable(plan: &Plan, source: usize, keys: &dyn Fn(usize, usi
                 return false;
             }
             match &node.op {
-                Op::Calc { projection, .. } => input = projection.iter().map(varies).collect(),
                 op if !is_stateless(op) => continue,
+                Op::Calc { projection, .. } => input = projection.iter().map(varies).collect(),
                 _ => {}
             }
             // A union's column varies if that of any input does.

@@ -1,9 +1,10 @@
 //! What the nodes of a plan compute, apart from names, the order of columns, and the columns that nothing reads.
 
 use super::terms::{Id, Terms};
+use crate::expr::Expr;
 use crate::plan::{
-    Aggregate, Frame, Join, JoinKind, JoinType, LookupJoin, Match, Node, Op, Over, Plan, Rank, RankOrder, Reference,
-    Scan, SortKey, WindowGroup, Windowing,
+    Aggregate, Frame, Join, JoinKind, JoinType, LookupJoin, Match, Node, Op, Over, Plan, Process, Rank, RankOrder,
+    Reference, Scan, SortKey, WindowGroup, Windowing,
 };
 use std::collections::BTreeSet;
 
@@ -205,7 +206,9 @@ impl<'a> Meaning<'a> {
             Op::Join(join) => self.join(join, definition),
             Op::LookupJoin(join) => self.lookup(join, definition),
             Op::Match(spec) => self.pattern(spec, definition),
-            Op::Calc { .. } | Op::Unnest { .. } | Op::Union | Op::Insert(_) | Op::Collect => Parameters::default(),
+            Op::Calc { filter, projection } => self.worker_calls(filter.as_ref(), projection, definition),
+            Op::Process(spec) => self.process(spec, definition),
+            Op::Unnest { .. } | Op::Union | Op::Insert(_) | Op::Collect => Parameters::default(),
         }
     }
 
@@ -329,6 +332,26 @@ impl<'a> Meaning<'a> {
         let label =
             format!("{} JOIN {}", if join.outer { "LEFT" } else { "INNER" }, self.terms.lookup_name(&join.table));
         Parameters { text: format!("{label}{on}"), label, parts, uses_time: false }
+    }
+
+    /// Over updating input it stores what it has computed, by the whole row.
+    fn worker_calls(&mut self, filter: Option<&Expr>, values: &[Expr], definition: &mut Definition) -> Parameters {
+        let input = &self.inputs[0].columns;
+        definition.columns = values.iter().map(|value| self.terms.expr(value, input)).collect();
+        let mut parts = Vec::from_iter(self.terms.conjuncts(filter, input));
+        let text = format!("the calls of workers{}", clause("WHERE", &self.terms.list(&parts, " AND ")));
+        parts.extend(definition.columns.iter().chain(input).filter(|_| self.updating[0]));
+        Parameters { label: "calls".to_owned(), parts, uses_time: false, text }
+    }
+
+    /// Its constants may change, as its code may.
+    fn process(&mut self, spec: &Process, definition: &mut Definition) -> Parameters {
+        let text = format!("{}{}", spec.function.name, self.keys("PARTITION BY", &spec.keys, definition));
+        let outputs = self.node.columns[spec.keys.len()..].iter();
+        let outputs = outputs.map(|it| self.terms.named(format!("output {} {}", it.name, it.ty), [], it.name.clone()));
+        definition.columns = definition.keys.iter().copied().chain(outputs).collect();
+        let label = format!("process {} {}", spec.function.name, spec.is_ordered);
+        Parameters { label, parts: Vec::new(), uses_time: spec.has_event_time, text }
     }
 
     fn pattern(&mut self, spec: &Match, definition: &mut Definition) -> Parameters {

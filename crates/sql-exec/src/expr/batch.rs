@@ -27,7 +27,8 @@ impl RowEvaluator {
     }
 
     /// The rows of `mask` for which a condition is true.
-    pub(crate) fn test_batch(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<BooleanBuffer> {
+    #[doc(hidden)]
+    pub fn test_batch(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<BooleanBuffer> {
         Ok(rows_with(&self.0.array(columns, mask)?, true, mask))
     }
 }
@@ -63,7 +64,7 @@ impl Node {
     }
 
     fn array(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<ArrayRef> {
-        if let Some(kernel) = self.on_columns {
+        if let Some(kernel) = &self.on_columns {
             let arguments = self.arguments.iter().map(|argument| argument.array(columns, mask));
             return kernel(&arguments.collect::<Result<Vec<_>>>()?, mask, &self.ty);
         }

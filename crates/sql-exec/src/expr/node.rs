@@ -4,11 +4,16 @@ use super::{Expr, lists};
 use crate::budget::{self, size};
 use crate::data::{SqlType, Value};
 use crate::functions::arithmetic::Arithmetic;
-use crate::functions::{Args, Functions, Kernel, cast};
+use crate::functions::{Args, Functions, Kernel, cast, workers};
+use arrow::array::ArrayRef;
+use arrow::buffer::BooleanBuffer;
 use keystead_stream::engine::{Cancellation, MAX_EVENT_BYTES};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::cmp::Ordering;
 use std::sync::Arc;
+
+/// See [`lists::Kernel`].
+pub(crate) type ColumnKernel = Arc<dyn Fn(&[ArrayRef], &BooleanBuffer, &SqlType) -> Result<ArrayRef> + Send + Sync>;
 
 /// One operation and its operands.
 pub(crate) struct Node {
@@ -16,7 +21,7 @@ pub(crate) struct Node {
     pub(crate) arguments: Vec<Node>,
     pub(crate) ty: SqlType,
     /// The same operation for whole columns.
-    pub(super) on_columns: Option<lists::Kernel>,
+    pub(super) on_columns: Option<ColumnKernel>,
 }
 
 pub(crate) enum Operation {
@@ -99,12 +104,19 @@ impl Node {
             return Node::new(value, input, functions)?.cast(ty, name == "try_cast");
         }
         budget::check()?;
-        let bound = functions.bind(name, arguments, input)?;
+        let (bound, in_workers) = match name.strip_prefix(workers::STORED) {
+            Some(name) => {
+                let types = arguments.iter().map(|argument| argument.ty(input)).collect();
+                functions.bind_worker(name, types, ty).map(|(bound, kernel)| (bound, Some(kernel)))?
+            }
+            None => (functions.bind(name, arguments, input)?, None),
+        };
         let argument = |(argument, ty)| Node::new(argument, input, functions)?.cast(ty, false);
         let arguments: Vec<Node> = arguments.iter().zip(&bound.parameters).map(argument).collect::<Result<_>>()?;
         // A constant would have to be copied for each row first.
         let has_constant = arguments.iter().any(|argument| matches!(argument.operation, Operation::Literal(_)));
         let on_columns = lists::kernel(name, &bound.parameters).filter(|_| !has_constant);
+        let on_columns = on_columns.map(|kernel| Arc::new(kernel) as ColumnKernel).or(in_workers);
         let operation = within_budget(name, bound.operation, &bound.result);
         Node { operation, arguments, ty: bound.result, on_columns }.cast(ty, false)
     }

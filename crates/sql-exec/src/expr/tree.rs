@@ -2,7 +2,7 @@
 
 use crate::data::text::to_text;
 use crate::data::{SqlType, Value};
-use crate::functions::{self, Functions, cast};
+use crate::functions::{self, Functions, cast, workers};
 use keystead_stream::Result;
 use std::collections::BTreeSet;
 
@@ -22,6 +22,14 @@ impl Expr {
     /// Types a call of a function or operator, and casts its arguments to what it takes.
     #[doc(hidden)]
     pub fn call(name: &str, arguments: Vec<Expr>, input: &[SqlType], functions: &Functions) -> Result<Expr> {
+        if let Some(declared) = functions.declared().get(name) {
+            let arguments = declared.convert(arguments, input, &declared.parameters)?;
+            return Ok(Expr::Call(
+                [workers::STORED, &declared.name].concat(),
+                arguments,
+                declared.results[0].ty.clone(),
+            ));
+        }
         let bound = functions.signature(name, &arguments, input)?;
         let cast = |(argument, ty): (Expr, &SqlType)| argument.cast(input, ty);
         let arguments = arguments.into_iter().zip(&bound.parameters).map(cast).collect::<Result<_>>()?;
@@ -98,6 +106,19 @@ impl Expr {
     pub fn is_volatile(&self) -> bool {
         matches!(self, Expr::Call(name, arguments, _)
             if functions::is_volatile(name) || arguments.iter().any(Expr::is_volatile))
+    }
+
+    /// The functions of workers that it calls.
+    #[doc(hidden)]
+    pub fn worker_calls(&self) -> Vec<&str> {
+        let Expr::Call(name, arguments, _) = self else { return Vec::new() };
+        arguments.iter().flat_map(Expr::worker_calls).chain(name.strip_prefix(workers::STORED)).collect()
+    }
+
+    #[doc(hidden)]
+    pub fn calls_workers(&self) -> bool {
+        matches!(self, Expr::Call(name, arguments, _)
+            if name.starts_with(workers::STORED) || arguments.iter().any(Expr::calls_workers))
     }
 
     /// Whether it is `PROCTIME()` or `NOW()` and nothing more.

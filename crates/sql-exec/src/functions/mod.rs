@@ -28,6 +28,8 @@ mod strings;
 mod temporal;
 mod time_text;
 mod to_char;
+#[doc(hidden)]
+pub mod workers;
 mod zones;
 
 pub(crate) use site::{Args, Kernel};
@@ -85,6 +87,17 @@ pub trait AggregateFunction: Send + Sync + 'static {
         let _ = (state, arguments);
         Err(Error::failed("the aggregate function cannot retract rows"))
     }
+
+    /// Whether changes are only noted in the accumulator, until it is settled.
+    #[doc(hidden)]
+    fn defers(&self) -> bool {
+        false
+    }
+
+    #[doc(hidden)]
+    fn settle(&self, _states: &mut dyn Iterator<Item = &mut Value>) -> Result<()> {
+        Ok(())
+    }
 }
 
 #[derive(Clone)]
@@ -121,6 +134,7 @@ pub struct Functions {
     registered: Arc<BTreeMap<String, Registered>>,
     /// The time of a batch query.
     now: Option<Timestamp>,
+    remote: workers::Remote,
 }
 
 impl fmt::Debug for Functions {
@@ -215,6 +229,7 @@ impl Functions {
         let mut names: Vec<String> = scalars.chain(others).map(str::to_owned).collect();
         names.extend(aggregates::DECLARED.map(|(name, _)| name.to_owned()));
         names.extend(self.registered.keys().cloned());
+        names.extend(self.declared().keys().filter_map(|key| key.rsplit(':').next()).map(str::to_owned));
         names.sort();
         names.dedup();
         names
@@ -249,8 +264,10 @@ impl Functions {
     #[doc(hidden)]
     pub fn scalar_names(&self) -> impl Iterator<Item = &str> {
         let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
+        let declared = self.declared().iter().filter(|(_, it)| it.kind != workers::FunctionKind::Aggregate);
         registered
             .map(|(name, _)| name.as_str())
+            .chain(declared.map(|(name, _)| name.as_str()))
             .chain(library::all().flat_map(|function| function.names).map(|name| -> &str { name }))
             .chain(["cast", "try_cast"])
     }
@@ -273,6 +290,9 @@ impl Functions {
     /// The types that a call casts its arguments to.
     #[doc(hidden)]
     pub fn parameters(&self, name: &str, arguments: &[Expr], input: &[SqlType]) -> Result<Vec<SqlType>> {
+        if let Some(declared) = self.declared().get(name) {
+            return Ok(declared.parameters.iter().map(|parameter| parameter.ty.clone()).collect());
+        }
         Ok(self.signature(name, arguments, input)?.parameters)
     }
 

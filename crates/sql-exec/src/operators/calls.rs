@@ -9,6 +9,7 @@ use bytes::Bytes;
 use keystead_stream::Result;
 use keystead_stream::engine::{Context, varint};
 use smallvec::{SmallVec, smallvec};
+use std::sync::Arc;
 
 /// A set's members are the bits of a `u64`, and its number is a byte.
 const MAX_MEMBERS: usize = 64;
@@ -102,6 +103,23 @@ impl Calls {
             return Err(super::unsupported(&what, "split the query"));
         }
         Ok(calls)
+    }
+
+    /// For an operator that calls [`Calls::settle`] before it stores or emits.
+    pub(super) fn batched(self) -> Arc<Self> {
+        Arc::new(Calls { list: self.list.into_iter().map(Call::batched).collect(), ..self })
+    }
+
+    pub(super) fn is_batched(&self) -> bool {
+        self.list.iter().any(|call| call.is_batched)
+    }
+
+    pub(super) fn settle<'a>(&self, groups: impl Iterator<Item = &'a mut Vec<State>>) -> Result<()> {
+        let (mut groups, calls) = (Vec::from_iter(groups), self.list.iter().enumerate());
+        let mut calls = calls.filter(|(_, call)| call.is_batched);
+        let settled = calls.try_for_each(|(at, call)| call.settle(groups.iter_mut().map(|states| &mut states[at])));
+        // If a row were set aside, its retraction would later be taken from the other rows.
+        settled.map_err(|error| if self.retracts { super::fatal(error) } else { error })
     }
 
     fn purpose(&self, call: &Call, is_windowed: bool) -> Result<Option<Purpose>> {

@@ -77,7 +77,7 @@ pub(crate) fn conversion(
             Some(join::conversion(join, updating, difference.columns))
         }
         (_, Op::Normalize(keys)) if !keys.is_empty() => whole_rows(|row| row.item == HEADERS),
-        (_, Op::SortByTime(_)) => whole_rows(|row| row.item == ROWS),
+        (_, Op::SortByTime(_) | Op::Process(_)) => whole_rows(|row| row.item == ROWS),
         (_, Op::AssignWindows(_)) => whole_rows(|row| tag_of(row) == Some(window::SESSION_ROWS)),
         _ => None,
     })

@@ -78,9 +78,7 @@ fn as_of(deadlines: &[Deadline], row: &[Value], now: Timestamp) -> Row {
 impl RowOperator for Deadlines {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         let (&Change { kind, time, scope, row, .. }, deadlines) = (change, &self.deadlines);
-        let mut canonical = Vec::new();
-        row.iter().for_each(|value| codec::put_key(&mut canonical, value));
-        let hash = xxhash_rust::xxh3::xxh3_128(&canonical).to_be_bytes();
+        let hash = codec::hash_row(row);
         let entry = self.waiting.entry(cx, scope, &hash)?;
         let now = match (entry.as_mut(), matches!(kind, Kind::Insert | Kind::UpdateAfter)) {
             (Some(waiting), true) => {

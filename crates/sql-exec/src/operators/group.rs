@@ -15,7 +15,7 @@ use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
 
 pub(super) fn build(group: &Group, input: &Input, functions: &Functions) -> Result<Built> {
-    let calls = Arc::new(Calls::new(&group.aggregates, &input.types, functions, input.is_updating, false)?);
+    let calls = Calls::new(&group.aggregates, &input.types, functions, input.is_updating, false)?.batched();
     let (signature, ttl_ms) = (calls.signature(), input.ttl_ms);
     let width = group.keys.len() + group.aggregates.len();
     // The distinct rows of insert-only input are insert-only, so they must not be sent again as updates.
@@ -133,9 +133,14 @@ impl RowOperator for Grouping {
 
     fn flush(&mut self, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         let (calls, width, refreshes) = (&*self.calls, self.width, self.refreshes);
+        if calls.is_batched() {
+            calls.settle(self.groups.changed_mut().filter(|it| it.rows > 0).map(|it| &mut it.running.states))?;
+        }
+        let is_fatal = self.is_updating && calls.is_batched();
         self.groups.flush(calls, cx, |totals, cx, scope| {
             let Some(before) = totals.before.take() else { return Ok(()) };
-            let after = totals.output(calls, cx, scope, width)?;
+            let after = totals.output(calls, cx, scope, width);
+            let after = after.map_err(|error| if is_fatal { super::fatal(error) } else { error })?;
             if before != after {
                 out.replace(totals.time, before, after);
             } else if let Some((before, after)) = before.zip(after).filter(|_| refreshes) {

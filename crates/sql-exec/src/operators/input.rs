@@ -114,7 +114,7 @@ pub(super) fn unsupported(what: &str, remedy: &str) -> Error {
 }
 
 #[inline]
-pub(super) fn adds(kind: Kind) -> bool {
+pub fn adds(kind: Kind) -> bool {
     matches!(kind, Kind::Insert | Kind::UpdateAfter)
 }
 

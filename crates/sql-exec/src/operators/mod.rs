@@ -11,7 +11,7 @@ mod pattern;
 mod rank;
 mod running;
 mod sort;
-pub(crate) mod state;
+pub mod state;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -20,7 +20,8 @@ use crate::data::{Row, Value};
 use crate::functions::Functions;
 use crate::plan::{AssignWindows, Op, Plan, Window};
 pub(crate) use group::view as group_view;
-use input::{Input, adds, decode, put_order, reject, unsupported, window_bound};
+pub use input::adds;
+use input::{Input, decode, put_order, reject, unsupported, window_bound};
 use keystead_stream::engine::{Context, Kind, Scope, Timer};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;
@@ -34,27 +35,27 @@ fn fatal(error: Error) -> Error {
 }
 
 /// One input record of an operator.
-pub(crate) struct Change<'a> {
-    pub(crate) kind: Kind,
-    pub(crate) time: Timestamp,
+pub struct Change<'a> {
+    pub kind: Kind,
+    pub time: Timestamp,
     /// The row is late if its time is not after this: the later of the stage's and its split's watermark.
-    pub(crate) watermark: Timestamp,
+    pub watermark: Timestamp,
     /// The key of [`Built::keys`].
-    pub(crate) scope: Scope<'a>,
-    pub(crate) row: &'a [Value],
+    pub scope: Scope<'a>,
+    pub row: &'a [Value],
     /// The row as `codec::put_row` writes it.
-    pub(crate) encoded: &'a [u8],
+    pub encoded: &'a [u8],
 }
 
 /// An operator's output, on its way to the stateless operators behind it.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub struct Changes {
     pub(crate) rows: Vec<(Kind, Timestamp, Row)>,
 }
 
 impl Changes {
     /// Emits a row. An `UpdateBefore` must be followed by its `UpdateAfter`.
-    pub(crate) fn push(&mut self, kind: Kind, time: Timestamp, row: Row) {
+    pub fn push(&mut self, kind: Kind, time: Timestamp, row: Row) {
         self.rows.push((kind, time, row));
     }
 
@@ -68,7 +69,7 @@ impl Changes {
 }
 
 /// A stateful operator. The rules of the engine's `Operator` apply.
-pub(crate) trait RowOperator: Send {
+pub trait RowOperator: Send {
     fn on_row(&mut self, input: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()>;
 
     fn on_timer(&mut self, _timer: &Timer, _cx: &mut Context<'_>, _out: &mut Changes) -> Result<()> {
@@ -95,7 +96,7 @@ pub(crate) trait RowOperator: Send {
 }
 
 /// An operator whose state holds the rows that it has emitted and not retracted.
-pub(crate) trait Replay {
+pub trait Replay {
     /// Appends a key's rows from a cursor on, which is empty at first. Returns the next cursor if there are more.
     fn replay(
         &mut self,
@@ -107,12 +108,12 @@ pub(crate) trait Replay {
 }
 
 /// What `dataflow` needs to make a stage of a plan's node.
-pub(crate) struct Built {
+pub struct Built {
     /// For each input, the columns that its records are keyed by. With none, all rows go to one key.
-    pub(crate) keys: Vec<Vec<usize>>,
+    pub keys: Vec<Vec<usize>>,
     /// The name and format of each state, in the order of their `StateId`s.
-    pub(crate) states: Vec<(&'static str, String)>,
-    pub(crate) create: Arc<dyn Fn() -> Box<dyn RowOperator> + Send + Sync>,
+    pub states: Vec<(&'static str, String)>,
+    pub create: Arc<dyn Fn() -> Box<dyn RowOperator> + Send + Sync>,
 }
 
 /// The operator of a stateful node. What it cannot compute correctly, it refuses by name.
@@ -142,6 +143,7 @@ fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Bui
         Op::Join(_) => join::build(plan, at, functions),
         Op::Match(_) => pattern::build(plan, at, functions),
         Op::Normalize(_) => crate::tables::normalize(plan, at),
+        op if op.runs_in_workers() => functions.workers()?.operator(plan, at, &functions.refusing_calls(false)),
         _ => return Ok(None),
     };
     built.map(Some)

@@ -15,7 +15,7 @@ const BY_VALUE: u8 = 1;
 
 /// The accumulators of one key. Its part of the header is the state of each call.
 pub(super) struct Running {
-    states: Vec<State>,
+    pub(super) states: Vec<State>,
     sets: Vec<Sorted<Tally>>,
 }
 

@@ -4,15 +4,16 @@ mod specs;
 
 pub use specs::*;
 
-use crate::data::Column;
+use crate::data::{Column, Value};
 use crate::expr::Expr;
+use crate::functions::workers::Signature;
 use crate::tables::Table;
 use keystead_stream::engine::ErrorPolicy;
 use serde::{Deserialize, Serialize};
 
 /// The version of the plan's stored form.
 pub const FORMAT: u32 = 1;
-/// The same form, with options of tables that 0.1.1 would ignore. Its peers refuse this version, and so do not lead.
+/// The same form, with operators and options that 0.1.1 lacks. Its peers refuse this version, and so do not lead.
 pub const EXTENDED_FORMAT: u32 = 2;
 
 /// A graph of relational operators.
@@ -54,7 +55,7 @@ pub enum Op {
     Normalize(Vec<usize>),
     /// Constant rows.
     Values(Vec<Vec<Expr>>),
-    /// Filters, then projects. It runs inside the stage that produces its input.
+    /// Filters, then projects. It runs inside the stage that produces its input, unless it calls workers.
     Calc {
         /// Rows pass if this is true.
         filter: Option<Expr>,
@@ -94,6 +95,35 @@ pub enum Op {
     Collect,
     /// Appends for each deadline whether the clock has reached it, and updates the row when that changes.
     Deadlines(Vec<Deadline>),
+    #[doc(hidden)]
+    Process(Process),
+}
+
+impl Op {
+    /// Whether it is a stage of its own for the functions of workers.
+    #[doc(hidden)]
+    pub fn runs_in_workers(&self) -> bool {
+        match self {
+            Op::Calc { filter, projection } => projection.iter().chain(filter).any(Expr::calls_workers),
+            other => matches!(other, Op::Process(_)),
+        }
+    }
+}
+
+/// A worker's process function. A row of its output has the keys, a column for each of the function's outputs, of which
+/// one is not `NULL`, and its event time.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Process {
+    pub function: Signature,
+    pub keys: Vec<usize>,
+    /// The fields of the first parameter.
+    pub arguments: Vec<usize>,
+    /// The other parameters.
+    pub constants: Vec<Value>,
+    pub has_event_time: bool,
+    /// Whether rows wait for the watermark, and are processed in the order of their time.
+    pub is_ordered: bool,
 }
 
 /// A moment that a row gives.

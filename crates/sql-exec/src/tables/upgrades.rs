@@ -34,8 +34,8 @@ pub fn add_array_option(table: &mut Table) {
 /// The oldest format whose peers give these nodes their meaning.
 pub fn format(nodes: &[Node]) -> u32 {
     let reads_arrays = scanned(nodes).filter_map(array_option).any(|(_, value)| value == Some(true));
-    let has_deadlines = nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
-    if reads_arrays || has_deadlines || writers::all(nodes).any(|writer| writer.id.is_some()) {
+    let has_new_stages = nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)) || node.op.runs_in_workers());
+    if reads_arrays || has_new_stages || writers::all(nodes).any(|writer| writer.id.is_some()) {
         EXTENDED_FORMAT
     } else {
         FORMAT

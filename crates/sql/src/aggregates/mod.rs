@@ -4,8 +4,10 @@
 mod tests;
 
 use crate::data::SqlType;
-use crate::functions::AggregateFunction;
+use crate::expr::Expr;
+use crate::functions::{AggregateFunction, Functions};
 use crate::plan::Aggregate;
+use crate::planner::carry;
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result, ScalarValue};
@@ -13,6 +15,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
 use keystead_sql_exec::aggregates::{DECLARED, Function, Groups, result_type};
+use keystead_sql_exec::functions::workers::{self, FunctionKind};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -26,6 +29,7 @@ pub(crate) fn declarations() -> Vec<Arc<AggregateUDF>> {
             signature: Signature::user_defined(Volatility::Immutable),
             function: Function::built_in(name)?,
             types: None,
+            of_worker: None,
         })))
     };
     DECLARED.into_iter().filter_map(declare).collect()
@@ -40,7 +44,28 @@ pub(crate) fn declare(
 ) -> Arc<AggregateUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
     let (name, function, types) = (name.to_owned(), Function::Custom(function), Some((arguments.to_vec(), result)));
-    Arc::new(AggregateUDF::new_from_impl(Declared { name, aliases: Vec::new(), signature, function, types }))
+    Arc::new(AggregateUDF::new_from_impl(Declared {
+        name,
+        aliases: Vec::new(),
+        signature,
+        function,
+        types,
+        of_worker: None,
+    }))
+}
+
+/// Each has the name that a plan stores, and the one that statements use as an alias.
+pub(crate) fn of_workers(functions: &Functions) -> impl Iterator<Item = Arc<AggregateUDF>> {
+    functions.declared().iter().filter(|(_, it)| it.kind == FunctionKind::Aggregate).filter_map(|(name, declared)| {
+        Some(Arc::new(AggregateUDF::new_from_impl(Declared {
+            name: [workers::STORED, &declared.name].concat(),
+            aliases: vec![name.clone()],
+            signature: Signature::user_defined(Volatility::Immutable),
+            function: Function::Custom(functions.workers().ok()?.aggregate(declared.clone())),
+            types: Some((declared.parameters.iter().map(|it| it.ty.clone()).collect(), declared.results[0].ty.clone())),
+            of_worker: Some(declared.clone()),
+        })))
+    })
 }
 
 struct Declared {
@@ -50,6 +75,7 @@ struct Declared {
     function: Function,
     /// An embedder's argument and result types.
     types: Option<(Vec<SqlType>, SqlType)>,
+    of_worker: Option<workers::Signature>,
 }
 
 impl fmt::Debug for Declared {
@@ -76,8 +102,9 @@ fn planning(error: keystead_stream::Error) -> DataFusionError {
     DataFusionError::Plan(error.to_string())
 }
 
+/// DataFusion's own errors lose all but their first line, such as a worker's stack trace.
 fn execution(error: keystead_stream::Error) -> DataFusionError {
-    DataFusionError::Execution(error.to_string())
+    if error.cause().contains('\n') { carry(error) } else { DataFusionError::Execution(error.to_string()) }
 }
 
 fn sql_types<'a>(types: impl IntoIterator<Item = &'a DataType>) -> Result<Vec<SqlType>> {
@@ -123,6 +150,10 @@ impl AggregateUDFImpl for Declared {
             result_type(&self.name, &given).map_err(planning)?;
             return Ok(given.iter().map(SqlType::to_arrow).collect());
         };
+        if let Some(function) = &self.of_worker {
+            let arguments = (0..given.len()).map(Expr::Column).collect();
+            function.convert(arguments, &given, &function.parameters).map_err(planning)?;
+        }
         if given.len() != declared.len() || given.iter().zip(declared).any(|(given, ty)| given.common(ty).is_none()) {
             let declared: Vec<String> = declared.iter().map(SqlType::to_string).collect();
             return Err(DataFusionError::Plan(format!("{} takes ({})", self.name.to_uppercase(), declared.join(", "))));

@@ -61,7 +61,7 @@ pub(crate) fn state_builder(shared: &Shared, config: SessionConfig) -> Result<Se
 impl Batch {
     /// Finds the tables that a query reads.
     pub(crate) async fn prepare(shared: &Shared, query: &Query, objects: &Objects) -> Result<Batch> {
-        let functions = shared.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
+        let functions = objects.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
         let mut catalog = objects.catalog.clone();
         let tables = names::resolve(shared, &functions, query, &mut catalog, objects).await?;
         let mut state =

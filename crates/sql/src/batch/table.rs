@@ -68,7 +68,7 @@ pub(super) fn can_send(expr: &Expr) -> bool {
         let depth = depth.checked_sub(1)?;
         arguments.iter().try_fold(1, |sum, argument| Some(sum + nodes(argument, depth)?))
     }
-    nodes(expr, MAX_DEPTH).is_some_and(|nodes| nodes <= MAX_NODES)
+    nodes(expr, MAX_DEPTH).is_some_and(|nodes| nodes <= MAX_NODES) && !expr.calls_workers()
 }
 
 impl GridTable {

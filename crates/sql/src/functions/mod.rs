@@ -3,6 +3,8 @@
 //! Each function has one implementation, over [`Value`](crate::data::Value)s. Constant folding, batch queries and
 //! pipelines all run it.
 
+#[doc(hidden)]
+pub mod declarations;
 mod interruptible;
 mod membership;
 mod planner;
@@ -45,6 +47,7 @@ pub(crate) fn install(functions: &Functions, mut builder: SessionStateBuilder) -
     for (name, arguments, result, function) in functions.aggregates() {
         declared.push(aggregates::declare(name, arguments, result.clone(), function.clone()));
     }
+    declared.extend(aggregates::of_workers(functions));
     let typing = Arc::new(planner::Typing(functions.clone()));
     builder.expr_planners().get_or_insert_default().insert(0, typing.clone());
     builder.analyzer().get_or_insert_default().add_function_rewrite(typing);

@@ -39,7 +39,9 @@ impl Hash for Udf {
 }
 
 pub(super) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
-    let varies = is_volatile(name) && !(is_clock(name) && functions.has_fixed_clock());
+    // The optimizer must neither call a worker nor copy a call.
+    let is_of_worker = functions.declared().contains_key(name);
+    let varies = is_of_worker || is_volatile(name) && !(is_clock(name) && functions.has_fixed_clock());
     let signature = Signature::user_defined(if varies { Volatility::Volatile } else { Volatility::Immutable });
     crate::budget::metered_own(Udf { name: name.to_owned(), signature, functions: functions.clone() }.into())
 }
@@ -202,7 +204,10 @@ impl ScalarUDFImpl for Udf {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        self.evaluate(&call).map_err(|error| DataFusionError::Execution(error.to_string()))
+        self.evaluate(&call).map_err(|error| match self.functions.declared().contains_key(&self.name) {
+            true => crate::planner::carry(error),
+            false => DataFusionError::Execution(error.to_string()),
+        })
     }
 
     fn short_circuits(&self) -> bool {

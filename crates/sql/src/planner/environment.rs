@@ -93,6 +93,7 @@ impl Environment {
         if !self.is_streaming {
             names.extend(state.scalar_functions().keys().cloned());
         }
+        names.retain(|name| !name.contains(':'));
         names.iter_mut().for_each(|name| name.make_ascii_lowercase());
         names
     }

@@ -120,6 +120,14 @@ fn operator(node: &Node, mut names: Names, left: usize) -> String {
             let variables = list(spec.pattern.iter().map(|variable| variable.name.clone()));
             format!("Match ({variables}) by ({})", names.columns(&spec.keys))
         }
+        Op::Process(spec) => {
+            format!(
+                "Process {}({}) by ({})",
+                spec.function.name,
+                names.columns(&spec.arguments),
+                names.columns(&spec.keys)
+            )
+        }
         Op::Insert(table) => format!("Insert {} ({})", table.name, table.connector()),
         Op::Collect => format!("Collect ({})", list(Names::of(node).0)),
         _ => unreachable!("every operator is listed"),

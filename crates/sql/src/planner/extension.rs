@@ -23,6 +23,8 @@ pub(super) enum Kind {
     Elements(df::Expr),
     /// `MATCH_RECOGNIZE`.
     Match(Pattern),
+    /// A process function.
+    Process(super::workers::process::Call),
 }
 
 #[derive(Debug)]
@@ -64,8 +66,10 @@ impl Relation {
     }
 
     fn new(kind: Arc<Kind>, input: Option<LogicalPlan>, own: DFSchema) -> common::Result<Self> {
-        let inherited =
-            input.iter().filter(|_| !matches!(*kind, Kind::Match(_))).flat_map(|input| input.schema().iter());
+        let inherited = input
+            .iter()
+            .filter(|_| !matches!(*kind, Kind::Match(_) | Kind::Process(_)))
+            .flat_map(|input| input.schema().iter());
         let fields = inherited.chain(own.iter()).map(|(qualifier, field)| (qualifier.cloned(), Arc::clone(field)));
         // A new schema, because the input's unique keys do not hold for copies of its rows.
         let schema = DFSchema::new_with_metadata(fields.collect(), Default::default())?;
@@ -81,6 +85,7 @@ impl UserDefinedLogicalNodeCore for Relation {
             Kind::Versioned(_) => "Versioned",
             Kind::Elements(_) => "Elements",
             Kind::Match(_) => "Match",
+            Kind::Process(_) => "Process",
         }
     }
 

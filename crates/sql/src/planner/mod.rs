@@ -33,6 +33,7 @@ mod subqueries;
 #[cfg(test)]
 mod tests;
 mod using;
+mod workers;
 pub(crate) mod writes;
 
 pub(crate) use errors::carry;
@@ -40,6 +41,7 @@ pub use errors::explain_error;
 pub use explain::explain;
 pub(crate) use passes::analyze_and_optimize;
 pub use settings::Settings;
+pub(crate) use workers::process::IMPLICIT;
 
 use crate::catalog::{Catalog, Entry};
 use crate::data::{SqlType, Value};

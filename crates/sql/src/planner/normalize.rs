@@ -2,6 +2,7 @@
 
 use super::environment::Environment;
 use super::rows::RowComparisons;
+use super::workers::lateral;
 use super::{Parameter, scopes};
 use crate::data::{SqlType, Value};
 use crate::expr::rewrite;
@@ -23,10 +24,10 @@ pub(super) fn normalize<T: VisitMut>(
     parameters: Option<&[Parameter]>,
 ) -> Result<bool> {
     scopes::name_subqueries(tree)?;
-    let (is_streaming, rows) = (environment.is_streaming, (!environment.has_first_rules).then(RowComparisons::default));
+    let rows = (!environment.has_first_rules).then(RowComparisons::default);
     let idioms = (!environment.has_first_rules).then_some(Idioms { parameters });
     let mut normalizer =
-        Normalizer { is_streaming, parameters, relations: BTreeSet::new(), rows, idioms, has_using: false };
+        Normalizer { environment, parameters, relations: BTreeSet::new(), rows, idioms, has_using: false };
     visit(tree, &mut normalizer)?;
     rewrite::rewrite(tree).map(|()| normalizer.has_using)
 }
@@ -49,7 +50,7 @@ pub(super) fn upper_name(name: &ObjectName) -> String {
 }
 
 struct Normalizer<'a> {
-    is_streaming: bool,
+    environment: &'a Environment,
     parameters: Option<&'a [Parameter]>,
     /// The names and aliases of the tables so far.
     relations: BTreeSet<String>,
@@ -144,7 +145,7 @@ impl Normalizer<'_> {
             }
         }
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by
-            && self.is_streaming
+            && self.environment.is_streaming
         {
             *keys = std::mem::take(keys).into_iter().flat_map(group_window_keys).collect();
         }
@@ -198,6 +199,7 @@ impl Normalizer<'_> {
     }
 
     fn factor(&mut self, factor: &mut TableFactor) -> Result<()> {
+        lateral::rewrite(factor, self.environment)?;
         let (alias, streaming_only) = match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
                 return unsupported("TABLESAMPLE", "filter with RAND()");
@@ -215,12 +217,14 @@ impl Normalizer<'_> {
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 (alias, self.joins(table_with_joins).map(|()| None)?)
             }
-            TableFactor::Function { .. } => return unsupported("LATERAL with a table function", "use UNNEST"),
+            TableFactor::Function { .. } => {
+                return unsupported("LATERAL in this form", "use UNNEST(x) or LATERAL TABLE(f(x))");
+            }
             _ => return unsupported("FROM with this kind of table", "use a table, a subquery or a window function"),
         };
         self.relations.extend(alias.iter().map(|alias| alias.name.value.clone()));
         match streaming_only {
-            Some(word) if !self.is_streaming => {
+            Some(word) if !self.environment.is_streaming => {
                 Err(refuse(format!("{word} needs a streaming query"), "read a table that has a connector"))
             }
             _ => Ok(()),

@@ -6,6 +6,7 @@ use super::extension::{Kind, Relation};
 use super::normalize::upper_name;
 use super::pattern;
 use super::source::StreamSource;
+use super::workers::process;
 use crate::data::{Column, SqlType, Value};
 use crate::expr::{self, rewrite};
 use crate::plan::Window;
@@ -16,6 +17,7 @@ use datafusion::logical_expr::{ExprSchemable, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, TableAlias, TableFactor, TableVersion,
 };
+use keystead_sql_exec::functions::workers::FunctionKind;
 use keystead_stream::Result;
 use std::sync::Arc;
 
@@ -97,6 +99,12 @@ impl Scope<'_> {
         }
     }
 
+    /// The columns of `PARTITION BY`.
+    pub(super) fn keys(&mut self, keys: Option<Expr>, schema: &DFSchema) -> Result<Vec<usize>> {
+        let keys = if let Some(Expr::Tuple(keys)) = keys { keys } else { Vec::from_iter(keys) };
+        keys.into_iter().map(|key| self.column(key, schema, "PARTITION BY")).collect()
+    }
+
     pub(super) fn constant(&mut self, expr: Expr, clause: &str) -> Result<(Value, SqlType)> {
         if let Some(interval) = rewrite::interval(&expr)? {
             return Ok(interval);
@@ -107,7 +115,7 @@ impl Scope<'_> {
         }
     }
 
-    fn subquery(&mut self, argument: Option<Expr>, function: &str) -> Result<LogicalPlan> {
+    pub(super) fn subquery(&mut self, argument: Option<Expr>, function: &str) -> Result<LogicalPlan> {
         let Some(Expr::Subquery(subquery)) = argument else {
             return Err(refuse(format!("{function} needs a table first"), "write TABLE name, or a subquery"));
         };
@@ -121,9 +129,16 @@ impl Scope<'_> {
             return self.subquery(bind(arguments, &["DATA"], "MATCH_RECOGNIZE")?.0.pop().flatten(), "MATCH_RECOGNIZE");
         }
         let at = name.0.first().and_then(|part| part.as_ident()).map(|name| Name::from(name).location());
+        let declared = self.environment.functions.declared();
         let planned = match FUNCTIONS.iter().find(|(known, _)| *known == function) {
             Some((_, parameters)) => self.windows(&function, parameters, arguments),
-            None => Err(unknown("table function", &name.to_string(), FUNCTIONS.map(|(known, _)| known))),
+            None => match declared.get(&FunctionKind::Process.key(&function)) {
+                Some(declared) => process::plan(self, declared, arguments),
+                None => {
+                    let own = declared.keys().filter_map(|key| Some(key.split_once(':')?.1));
+                    Err(unknown("table function", &name.to_string(), own.chain(FUNCTIONS.map(|(known, _)| known))))
+                }
+            },
         };
         planned.map_err(|error| if error.location().is_empty() { error.at(at.unwrap_or_default()) } else { error })
     }
@@ -138,14 +153,10 @@ impl Scope<'_> {
         let intervals = arguments.map_while(|interval| interval);
         let intervals = intervals.map(|interval| milliseconds(&self.constant(interval, function)?, function));
         let window = window(function, &intervals.collect::<Result<Vec<_>>>()?)?;
-        let keys = match keys {
-            None => Vec::new(),
-            Some(_) if function != "SESSION" => return Err(invalid(format!("{function} takes no PARTITION BY"))),
-            Some(Expr::Tuple(keys)) => keys,
-            Some(key) => vec![key],
-        };
-        let keys =
-            keys.into_iter().map(|key| self.column(key, input.schema(), "PARTITION BY")).collect::<Result<_>>()?;
+        if keys.is_some() && function != "SESSION" {
+            return Err(invalid(format!("{function} takes no PARTITION BY")));
+        }
+        let keys = self.keys(keys, input.schema())?;
         let columns = ["window_start", "window_end", "window_time"].map(|name| Column::new(name, WINDOW_TYPE));
         if let Some(taken) = columns.iter().find(|column| input.schema().has_column_with_unqualified_name(&column.name))
         {
@@ -188,7 +199,7 @@ impl Scope<'_> {
             .map_err(explain_error)
     }
 
-    fn elements(&mut self, mut arrays: Vec<Expr>, alias: Option<TableAlias>) -> Result<LogicalPlan> {
+    pub(super) fn elements(&mut self, mut arrays: Vec<Expr>, alias: Option<TableAlias>) -> Result<LogicalPlan> {
         let array = arrays.pop().filter(|_| arrays.is_empty()).ok_or_else(|| invalid("UNNEST takes one array"))?;
         let array = self.context.sql_to_expr(array, &DFSchema::empty()).map_err(explain_error)?;
         let mut columns = match SqlType::from_arrow(&array.get_type(&DFSchema::empty()).map_err(explain_error)?)? {
@@ -217,7 +228,11 @@ impl Scope<'_> {
 }
 
 /// Puts positional and named arguments in the order of the parameters. Also returns `PARTITION BY`.
-fn bind(arguments: Vec<FunctionArg>, parameters: &[&str], function: &str) -> Result<(Vec<Option<Expr>>, Option<Expr>)> {
+pub(super) fn bind(
+    arguments: Vec<FunctionArg>,
+    parameters: &[&str],
+    function: &str,
+) -> Result<(Vec<Option<Expr>>, Option<Expr>)> {
     let (mut bound, mut keys) = (vec![None; parameters.len()], None);
     let mut positions = 0..;
     for argument in arguments {
@@ -240,7 +255,7 @@ fn bind(arguments: Vec<FunctionArg>, parameters: &[&str], function: &str) -> Res
     Ok((bound, keys))
 }
 
-fn descriptor(argument: Expr) -> Option<Expr> {
+pub(super) fn descriptor(argument: Expr) -> Option<Expr> {
     let Expr::Function(call) = argument else { return None };
     let FunctionArguments::List(list) = &call.args else { return None };
     match list.args.as_slice() {

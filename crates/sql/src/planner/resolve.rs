@@ -7,6 +7,7 @@ use super::normalize::{distinct_name, normalize};
 use super::relations::FlinkRelations;
 use super::source::StreamSource;
 use super::using;
+use super::workers::lateral;
 use super::{Parameter, Tables, optimize};
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
@@ -18,6 +19,7 @@ use datafusion::logical_expr::planner::RelationPlanner;
 use datafusion::logical_expr::type_coercion::binary::binary_numeric_coercion;
 use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder, TableSource};
 use datafusion::sql::sqlparser::ast;
+use keystead_sql_exec::functions::workers::FunctionKind;
 use keystead_stream::{Error, Result};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,6 +117,12 @@ impl<'a> Resolver<'a> {
         {
             return Err(error);
         }
+        let prefix = FunctionKind::Table.key("");
+        let may_unnest = !self.environment.is_streaming
+            && self.environment.state.scalar_functions().keys().any(|name| name.starts_with(&prefix));
+        if may_unnest {
+            relations.push(Arc::new(lateral::BatchTables(Arc::clone(self.environment))));
+        }
         let provider = Provider { environment: self.environment, sources: &sources, relations };
         let plan_of = |tree| -> Result<LogicalPlan> {
             let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));
@@ -131,7 +139,11 @@ impl<'a> Resolver<'a> {
                 plan => plan,
             },
         };
-        Ok((plan, size, views))
+        Ok((
+            if may_unnest { lateral::unnest_all(plan).map_err(|error| query.locate(error))? } else { plan },
+            size,
+            views,
+        ))
     }
 
     /// A batch query has one source for each name, so a hint must not change what it reads.

@@ -106,6 +106,7 @@ pub(super) fn of_plan(plan: &Plan, is_stored: impl Fn(&Table) -> bool) -> Result
             | Op::Deadlines(_)
             | Op::Join(_)
             | Op::Match(_)
+            | Op::Process(_)
             | Op::Collect => continue,
             _ => unreachable!("every operator is listed"),
         };

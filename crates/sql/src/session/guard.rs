@@ -171,6 +171,12 @@ impl Guard {
         self.audited(action, &format!("table:{name}"), self.host.replace_object(name, old, new)).await
     }
 
+    pub(super) async fn name_function(&self, name: &str, function: Option<&str>) -> Result<()> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        let action = if function.is_some() { "sql.create" } else { "sql.drop" };
+        self.audited(action, &format!("function:{name}"), self.any_store()?.name_function(name, function)).await
+    }
+
     /// The path may hold the plan of any job.
     pub(super) async fn saved(&self, path: &str) -> Result<Option<Metadata>> {
         self.check(Role::Admin, &Resource::Grid)?;

@@ -5,6 +5,7 @@ mod access;
 mod blocks;
 mod engine;
 mod error;
+mod functions;
 mod guard;
 mod host;
 pub mod job;
@@ -31,5 +32,7 @@ pub(crate) use objects::Objects;
 pub(crate) use outcome::{Outcome, Rows};
 pub(crate) use statements::{Session, is_streamed};
 
+#[doc(hidden)]
+pub use functions::AppFunctions;
 #[doc(hidden)]
 pub use tables::Store;

@@ -5,6 +5,7 @@ use super::statements::is_streaming;
 use super::views::Contents;
 use super::{Error, Outcome, Resource, Result, Role, Session};
 use crate::catalog::{Catalog, Entry};
+use crate::functions::Functions;
 use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
 use crate::tables::{Table, managed};
@@ -89,6 +90,8 @@ impl Stored {
 pub(crate) struct Objects {
     /// The stored objects, and in front of them the temporary ones.
     pub(crate) catalog: Catalog,
+    /// With those of workers.
+    pub(crate) functions: Functions,
     /// The maps of the materialized views.
     pub(crate) results: BTreeMap<String, Table>,
     /// The materialized views that follow the grid, with what they follow.
@@ -125,7 +128,8 @@ fn keyword(kind: ObjectKind) -> String {
 impl Session {
     /// The peer's sessions share the decoded catalogue until the metadata changes.
     pub(crate) async fn objects(&self) -> Result<Arc<Objects>> {
-        let version = if self.state.temporary.is_empty() { self.shared.host.metadata_version().await? } else { None };
+        let is_shared = self.state.temporary.is_empty() && self.state.functions.is_empty();
+        let version = if is_shared { self.shared.host.metadata_version().await? } else { None };
         let Some(version) = version else { return self.decode_objects().await.map(Arc::new) };
         if let Some(objects) = self.shared.decoded().lock().as_ref().filter(|known| known.version == Some(version)) {
             return Ok(objects.clone());
@@ -149,7 +153,8 @@ impl Session {
         catalog.entries.extend(self.state.temporary.clone());
         let is_zoned = |table: &Table| table.options.keys().any(|key| key.starts_with(managed::ZONED));
         let has_zones = catalog.entries.values().any(|entry| matches!(entry, Entry::Table(it) if is_zoned(&it.table)));
-        Ok(Objects { catalog, results, following, has_zones, indexes, version: None, definitions })
+        let functions = self.callable();
+        Ok(Objects { catalog, functions, results, following, has_zones, indexes, version: None, definitions })
     }
 
     /// The objects that listings show: the temporary ones, and those that the caller could query.
@@ -232,7 +237,7 @@ impl Session {
             Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
                 self.batch(query, &objects).await?.define(create)?
             }
-            _ => planner::define(create, &objects.catalog, &self.shared.functions)?,
+            _ => planner::define(create, &objects.catalog, &objects.functions)?,
         };
         if matches!(&entry, Entry::Table(entry) if is_external(&entry.table)) {
             self.check_administrator()?;
@@ -302,7 +307,6 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::functions::Functions;
 
     const GOLDEN: &str = concat!(
         r#"{"format":1,"entry":{"table":{"table":{"name":"t","columns":[{"name":"id","ty":"int","nullable":true"#,

@@ -23,7 +23,8 @@ impl Session {
                 Outcome::text(TAG, ["view name"], views.map(|(name, _)| [name]))
             }
             Show::Functions => {
-                Outcome::text(TAG, ["function name"], self.shared.functions.names().into_iter().map(|name| [name]))
+                let names = self.objects().await?.functions.names();
+                Outcome::text(TAG, ["function name"], names.into_iter().map(|name| [name]))
             }
             Show::Jobs => self.show_jobs().await?,
             Show::Create(name) => {

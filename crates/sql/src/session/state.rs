@@ -33,6 +33,9 @@ const OWN: [(&str, &str, &str); 6] = [
 pub(crate) struct State {
     settings: BTreeMap<String, String>,
     pub(super) temporary: BTreeMap<String, Entry>,
+    /// The temporary names of functions.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) functions: BTreeMap<String, String>,
 }
 
 fn own_name(key: &str) -> Option<&'static str> {

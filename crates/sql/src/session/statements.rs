@@ -179,7 +179,7 @@ impl Session {
         parameters: &[Parameter],
         complete: &dyn Fn(&mut Plan, bool) -> Result<()>,
     ) -> Result<Permitted> {
-        let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &self.shared.functions);
+        let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &objects.functions);
         settings.writers.seed = Some(host.random());
         if host.has_older_peers() {
             settings.suit_older_peers();
@@ -234,6 +234,7 @@ impl Session {
 
     pub(crate) fn drop_temporary(&mut self) {
         self.state.temporary.clear();
+        self.state.functions.clear();
     }
 
     pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {

@@ -109,7 +109,7 @@ impl Session {
         }
         // The map's columns must have the types of the plan that writes them.
         let define =
-            |has_first_rules| planner::define_by(has_first_rules, create, &objects.catalog, &self.shared.functions);
+            |has_first_rules| planner::define_by(has_first_rules, create, &objects.catalog, &objects.functions);
         let complete = |plan: &mut Plan, has_first_rules| write_to_map(plan, name, &define(has_first_rules)?).map(drop);
         let mut plan = Plan::clone(&*self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?);
         let entry = define(savepoint.as_ref().is_some_and(Savepoint::keeps_plan))?;

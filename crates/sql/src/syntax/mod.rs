@@ -2,6 +2,7 @@
 
 mod cursor;
 mod dialect;
+mod functions;
 mod indexes;
 mod lexer;
 mod limits;
@@ -18,6 +19,7 @@ mod types;
 mod visit;
 mod writes;
 
+pub(crate) use functions::FunctionStatement;
 pub(crate) use indexes::IndexStatement;
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
@@ -29,7 +31,8 @@ pub(crate) use query::Size;
 pub use script::{is_complete, split};
 pub use table::TableSyntax;
 pub(crate) use table::{ColumnKind, Feature, Inherit};
-pub(crate) use translate::{INPUT, KEYS, WITHIN};
+pub(crate) use translate::{INPUT, KEYS, ORDER, WITHIN};
+pub(crate) use types::parse_type;
 pub(crate) use visit::{visit, visit_expressions};
 pub use writes::GridStatement;
 pub(crate) use writes::{Copy, Grid, Subscribe, Verb, Write};

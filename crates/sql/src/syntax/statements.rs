@@ -14,8 +14,8 @@ const CONNECTION: [&str; 11] =
 const UNSUPPORTED: [(&str, &str); 5] = [
     ("ALTER", "drop it and create it again"),
     ("MERGE", "use INSERT with ON CONFLICT"),
-    ("ADD", "connectors are built in; register functions from Rust"),
-    ("LOAD", "connectors are built in; register functions from Rust"),
+    ("ADD", "connectors are built in, and functions come from workers"),
+    ("LOAD", "connectors are built in, and functions come from workers"),
     ("CALL", ""),
 ];
 
@@ -153,7 +153,8 @@ fn kind(cursor: &mut Cursor<'_>) -> Result<ObjectKind> {
         return Err(cursor.unsupported(word, "a grid has one catalogue, without databases"));
     }
     if cursor.sees("FUNCTION") || cursor.sees("SYSTEM FUNCTION") {
-        return Err(cursor.unsupported("FUNCTION", "register functions from Rust"));
+        return Err(cursor
+            .unsupported("FUNCTION in this statement", "use CREATE FUNCTION, DROP FUNCTION or SHOW USER FUNCTIONS"));
     }
     Ok(match cursor.choose(&["TABLE", "VIEW", "MATERIALIZED VIEW"])? {
         "TABLE" => ObjectKind::Table,

@@ -3,6 +3,7 @@
 //! | Flink | sqlparser sees |
 //! |---|---|
 //! | `HOP(TABLE t PARTITION BY k, ...)` | `HOP((SELECT * FROM t), $keys => k, ...)` |
+//! | `f(TABLE t ORDER BY ts)` | `f((SELECT * FROM t), $order => ts)` |
 //! | `(query) MATCH_RECOGNIZE` | `$input((query)) MATCH_RECOGNIZE` |
 //! | `PATTERN (...) WITHIN i DEFINE` | `PATTERN (...) DEFINE $within AS i,` |
 //! | `SKIP TO v` | `SKIP TO LAST v` |
@@ -16,10 +17,12 @@ use super::lexer::Lexeme;
 use super::names::{invalid, position, refuse};
 use super::types;
 use crate::expr::rewrite::type_marker;
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use keystead_stream::Result;
 
 pub(crate) const KEYS: &str = "$keys";
+pub(crate) const ORDER: &str = "$order";
 pub(crate) const INPUT: &str = "$input";
 pub(crate) const WITHIN: &str = "$within";
 
@@ -30,6 +33,9 @@ const MAX_PARAMETERS: usize = 65_535;
 #[derive(Clone, Copy, PartialEq)]
 enum Inside {
     Window,
+    /// A call where a table may stand, and one that has turned out to take a table.
+    Call,
+    Process,
     Cast,
     Map,
     Match,
@@ -91,10 +97,27 @@ impl Translated {
             _ if after(&["CAST", "TRY_CAST"]) => Inside::Cast,
             _ if after(&["MATCH_RECOGNIZE"]) => Inside::Match,
             _ if after(&["PATTERN"]) && self.inside() == Inside::Match => Inside::Pattern,
+            _ if !after(&[
+                "LATERAL", "TABLE", "UNNEST", "EXISTS", "ARRAY", "NOT", "CASE", "ANY", "ALL", "SOME", "FROM",
+            ]) && self.may_name_table() =>
+            {
+                Inside::Call
+            }
             _ => Inside::Other,
         };
         self.open.push((inside, self.tokens.len()));
         self.push(if inside == Inside::Map { Token::LParen } else { lexeme.token.clone() }, lexeme.span);
+    }
+
+    /// Whether the last token is a word in a place where a table may stand.
+    fn may_name_table(&self) -> bool {
+        let mut before = self.tokens.iter().rev().map(|last| &last.token);
+        match (before.next(), before.next(), before.next()) {
+            (Some(Token::Word(_)), Some(Token::Comma), _) => true,
+            (Some(Token::Word(_)), Some(Token::Word(word)), _) => matches!(word.keyword, Keyword::FROM | Keyword::JOIN),
+            (Some(Token::Word(_)), Some(Token::LParen), Some(Token::Word(word))) => word.keyword == Keyword::TABLE,
+            _ => false,
+        }
     }
 
     fn close(&mut self, lexeme: &Lexeme, cursor: &Cursor<'_>) {
@@ -140,19 +163,33 @@ impl Translated {
         let names_table = lexeme.is("TABLE") && matches!(cursor.peek(), Some(Token::Word(_)));
         let names_builtin = cursor.rest.get(2).is_some_and(|next| next.token == Token::LParen)
             || previous.is_some_and(|last| last.token == Token::DoubleColon || last.is("AS"));
+        let follows = |tokens: &[Token]| previous.is_some_and(|last| tokens.contains(&last.token));
+        let is_table_argument = lexeme.is("TABLE")
+            && follows(&[Token::LParen, Token::RArrow])
+            && (names_table || cursor.peek() == Some(&Token::LParen))
+            || lexeme.is("PARTITION") && cursor.sees("BY") && follows(&[Token::RParen]);
+        if let Some((inside @ Inside::Call, _)) = self.open.last_mut().filter(|_| is_table_argument) {
+            *inside = Inside::Process;
+        }
         match self.inside() {
             _ if lexeme.is("pg_catalog") && names_builtin && cursor.eat_token(&Token::Period) => {}
-            Inside::Window if names_table => {
+            Inside::Window | Inside::Process if names_table => {
                 self.extend([Token::LParen, keyword("SELECT"), Token::Mul, keyword("FROM")], span);
-                for part in cursor.take_until(|next| next.token == Token::Comma || next.is("PARTITION")) {
+                let clauses =
+                    if self.inside() == Inside::Process { &["PARTITION", "ORDER"][..] } else { &["PARTITION"] };
+                for part in cursor.take_until(|next| next.token == Token::Comma || next.is_any(clauses)) {
                     self.push(part.token.clone(), part.span);
                 }
                 self.push(Token::RParen, span);
             }
-            Inside::Window if lexeme.is("TABLE") => {}
-            Inside::Window if lexeme.is("PARTITION") && cursor.eat("BY") => {
+            Inside::Window | Inside::Process if lexeme.is("TABLE") => {}
+            Inside::Window | Inside::Process if lexeme.is("PARTITION") && cursor.eat("BY") => {
                 self.extend([Token::Comma, marker(KEYS), Token::RArrow], span);
             }
+            Inside::Process if lexeme.is("ORDER") && cursor.eat("BY") => {
+                self.extend([Token::Comma, marker(ORDER), Token::RArrow], span);
+            }
+            Inside::Process if lexeme.is("ASC") => {}
             _ if names_table => self.extend([keyword("SELECT"), Token::Mul, keyword("FROM")], span),
             Inside::Match if lexeme.is("WITHIN") && previous.is_some_and(|last| last.token == Token::RParen) => {
                 self.within = true;
@@ -184,6 +221,6 @@ fn marker(name: &str) -> Token {
 }
 
 pub(super) fn starts_query(token: &Token) -> bool {
-    use datafusion::sql::sqlparser::keywords::Keyword::{SELECT, VALUES, WITH};
+    use Keyword::{SELECT, VALUES, WITH};
     matches!(token, Token::Word(word) if matches!(word.keyword, SELECT | WITH | VALUES))
 }

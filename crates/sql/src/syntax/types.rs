@@ -4,7 +4,7 @@ use super::cursor::Cursor;
 use super::limits::MAX_NESTING;
 use super::names::{invalid, position, refuse, unknown};
 use crate::data::{Column, SqlType};
-use datafusion::sql::sqlparser::tokenizer::Token;
+use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use keystead_stream::Result;
 use std::ops::RangeInclusive;
 
@@ -14,6 +14,13 @@ const NAMES: &str = "BOOLEAN TINYINT SMALLINT INT INTEGER BIGINT FLOAT DOUBLE DE
 /// Reads a type, and whether it may be `NULL`.
 pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(SqlType, bool)> {
     Types { cursor, closed: false }.nullable(0)
+}
+
+pub(crate) fn parse_type(text: &str) -> Result<SqlType> {
+    let lexemes = super::lexer::lex(text, Location::new(1, 1))?;
+    let mut cursor = Cursor::new(text, &lexemes);
+    let (ty, _) = parse(&mut cursor)?;
+    cursor.expect_end().map(|()| ty)
 }
 
 struct Types<'c, 'a> {

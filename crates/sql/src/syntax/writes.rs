@@ -4,7 +4,9 @@ use super::cursor::Cursor;
 use super::lexer::Lexeme;
 use super::names::{Name, invalid, position};
 use super::statements::{column_names, insert};
-use super::{IndexStatement, Insert, ObjectKind, Query, Statement, TableSyntax, indexes, table};
+use super::{
+    FunctionStatement, IndexStatement, Insert, ObjectKind, Query, Statement, TableSyntax, functions, indexes, table,
+};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use keystead_sql_direct::copy::{Format, Options};
 use keystead_stream::Result;
@@ -33,6 +35,8 @@ pub(crate) enum Grid {
     Flush(Option<Name>),
     ShowDependencies,
     Index(IndexStatement),
+    Function(FunctionStatement),
+    ShowUserFunctions,
     Subscribe(Subscribe),
 }
 
@@ -55,7 +59,7 @@ impl GridStatement {
 impl Grid {
     /// Whether it changes nothing, and so may be run to learn its columns.
     pub(crate) fn only_shows(&self) -> bool {
-        matches!(self, Grid::ShowDependencies | Grid::Index(IndexStatement::Show(_)))
+        matches!(self, Grid::ShowDependencies | Grid::ShowUserFunctions | Grid::Index(IndexStatement::Show(_)))
     }
 
     pub(crate) fn only_reads(&self) -> bool {
@@ -169,6 +173,10 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<Grid>> {
         Grid::Subscribe(subscribe(cursor)?)
     } else if cursor.eat("SHOW DEPENDENCIES") {
         Grid::ShowDependencies
+    } else if cursor.eat("SHOW USER FUNCTIONS") {
+        Grid::ShowUserFunctions
+    } else if let Some(statement) = functions::parse(cursor)? {
+        Grid::Function(statement)
     } else {
         return Ok(indexes::parse(cursor)?.map(Grid::Index));
     }))

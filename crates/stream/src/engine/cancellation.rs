@@ -5,7 +5,7 @@
 use crate::error::{Error, ErrorKind, Result};
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 thread_local! {
     static CURRENT: RefCell<Option<Cancellation>> = const { RefCell::new(None) };
@@ -13,7 +13,13 @@ thread_local! {
 
 /// A signal that long loops check. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Cancellation(Arc<AtomicBool>);
+pub struct Cancellation(Arc<Signals>);
+
+#[derive(Debug, Default)]
+struct Signals {
+    is_cancelled: AtomicBool,
+    waits: AtomicU64,
+}
 
 /// Cancels when it is dropped.
 #[must_use]
@@ -46,13 +52,23 @@ impl Cancellation {
 
     /// Sets the signal permanently.
     pub fn cancel(&self) {
-        self.0.store(true, Relaxed);
+        self.0.is_cancelled.store(true, Relaxed);
     }
 
     /// Whether the signal is set.
     #[inline]
     pub fn is_cancelled(&self) -> bool {
-        self.0.load(Relaxed)
+        self.0.is_cancelled.load(Relaxed)
+    }
+
+    /// Tells a watchdog that the work is not stuck: it waits for something that has its own time limit.
+    pub fn note_wait(&self) {
+        self.0.waits.fetch_add(1, Relaxed);
+    }
+
+    /// How often that was noted.
+    pub fn waits(&self) -> u64 {
+        self.0.waits.load(Relaxed)
     }
 
     /// A guard for the caller that awaits the work.

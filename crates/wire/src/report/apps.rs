@@ -20,6 +20,24 @@ pub struct AppInfo {
     pub active_version: u32,
     pub tasks: Vec<String>,
     pub versions: Vec<AppVersionInfo>,
+    pub functions: Vec<FunctionInfo>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct FunctionInfo {
+    pub name: String,
+    pub kind: String,
+    pub parameters: Vec<FunctionFieldInfo>,
+    pub results: Vec<FunctionFieldInfo>,
+    pub retracts: bool,
+    pub concurrency: u32,
+    pub timeout_ms: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct FunctionFieldInfo {
+    pub name: String,
+    pub sql_type: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -14,7 +14,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_meta::MetaView;
-use keystead_meta::apps::Version;
+use keystead_meta::apps::{Functions, Version};
 use process::Worker;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,11 +29,14 @@ const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
 
 type Views = watch::Receiver<Arc<MetaView>>;
 
-/// Starts a file once, and returns its tasks.
-pub(crate) async fn try_out(hub: &Hub, version: &Version, content: &[u8]) -> Result<BTreeSet<String>> {
+/// Starts a file once, and returns its tasks and functions.
+pub(crate) async fn try_out(hub: &Hub, version: &Version, content: &[u8]) -> Result<(BTreeSet<String>, Functions)> {
     let trial = Arc::<LocalApp>::default();
     match Worker::start(hub, &trial, version, content).await {
-        Ok(worker) => Ok(worker.link.tasks.clone()),
+        Ok(worker) => {
+            let declared = worker.link.functions.values().cloned().collect();
+            Ok((worker.link.tasks.clone(), keystead_wire::functions_from_wire(declared)))
+        }
         Err(error) if error.code == Code::TaskFailed => {
             let output = shortened_trace(&trial.output().join("\n"));
             let what = format!("{} does not start: {}{output}", version.file_name, error.what);
@@ -127,8 +130,10 @@ impl Runner<'_> {
             clock::sleep(delay).await;
             let content = files::load(&*hub.node()?, name, version).await?;
             let worker = Worker::start(hub, app, version, &content).await?;
-            match version.tasks.difference(&worker.link.tasks).next() {
-                Some(task) => Err(Error::new(Code::NoSuchTask, format!("on this peer the file has no task {task:?}"))),
+            let tasks = version.tasks.difference(&worker.link.tasks).map(|task| format!("task {task:?}"));
+            let functions = version.functions.keys().filter(|name| !worker.link.functions.contains_key(*name));
+            match tasks.chain(functions.map(|name| format!("function {name:?}"))).next() {
+                Some(missing) => Err(Error::new(Code::NoSuchTask, format!("on this peer the file has no {missing}"))),
                 None => Ok(worker),
             }
         });

@@ -152,7 +152,7 @@ impl Worker {
         let path = folder.path().join("s");
         let listener = UnixListener::bind(&path).map_err(cannot("create a socket"))?;
         let ((connect, connected), (close, closed)) = (oneshot::channel(), oneshot::channel());
-        clock::spawn(socket::serve(listener, (peer, version.number), connect, closed));
+        clock::spawn(socket::serve(listener, (peer, version.number), hub.sql.get().cloned(), connect, closed));
         let (mut process, output) = Process::spawn(hub, python, (&version.file_name, content), &path).await?;
         let output = keep_output(output, app.clone());
         let error = tokio::select! {

@@ -1,6 +1,7 @@
 //! The Unix socket on which one deployed worker connects. Only the peer's system user can reach it, and it serves only
 //! the worker protocol, so the worker needs no credentials.
 
+use crate::functions::Checker;
 use crate::link::{self, Link, MAX_MESSAGE_BYTES, Outgoing};
 use grid_proto::keystead::v1;
 use keystead_base::error::Result;
@@ -32,6 +33,7 @@ type Connected = oneshot::Sender<Result<Arc<Link>>>;
 struct Service {
     peer: String,
     version: u32,
+    sql: Option<Checker>,
     connected: Mutex<Option<Connected>>,
 }
 
@@ -43,7 +45,7 @@ impl v1::workers_server::Workers for Service {
         let connected = self.connected.lock().take();
         let connected = connected.ok_or_else(|| wire::status(&link::violation("has connected twice")))?;
         let mut incoming = request.into_inner();
-        let hello = link::hello(&mut incoming).await;
+        let hello = link::hello(&mut incoming, self.sql.clone()).await;
         let opened =
             hello.map(|hello| Link::open(&self.peer, v1::WorkerHello { version: self.version, ..hello }, incoming));
         drop(connected.send(opened.as_ref().map(|(link, _)| link.clone()).map_err(Clone::clone)));
@@ -55,10 +57,11 @@ impl v1::workers_server::Workers for Service {
 pub(super) async fn serve(
     listener: UnixListener,
     (peer, version): (String, u32),
+    sql: Option<Checker>,
     connected: Connected,
     closed: oneshot::Receiver<()>,
 ) {
-    let service = Service { peer, version, connected: Mutex::new(Some(connected)) };
+    let service = Service { peer, version, sql, connected: Mutex::new(Some(connected)) };
     let service = v1::workers_server::WorkersServer::new(service).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let config = GrpcConfig { keepalive: None, ..GrpcConfig::default() };
     grpc::serve(Box::new(Socket(listener)), Routes::new(service), config, async { closed.await.unwrap_or(()) }).await;

@@ -32,22 +32,22 @@ pub(crate) fn put_counter(out: &mut Key, number: u64) {
 
 /// Bounds the rows that one timer handles, as a step's writes are bounded. The timer is set again for the rest.
 #[derive(Default)]
-pub(crate) struct Piece {
+pub struct Piece {
     bytes: usize,
 }
 
 impl Piece {
-    pub(crate) fn count(&mut self, row: &[u8]) {
+    pub fn count(&mut self, row: &[u8]) {
         self.bytes += row.len() + ROW_OVERHEAD;
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.bytes >= PIECE_BYTES
     }
 }
 
 /// Encoded rows under the key: time | order among rows of that time | number of the arrival.
-pub(crate) struct Buffer {
+pub struct Buffer {
     pub(crate) rows: Sorted<Bytes>,
     len: u64,
     arrivals: u64,
@@ -55,7 +55,7 @@ pub(crate) struct Buffer {
 
 impl Buffer {
     /// Takes its part from the front of the key's header.
-    pub(crate) fn open(place: &Place, tag: u8, header: &mut Option<&[u8]>) -> Result<Self> {
+    pub fn open(place: &Place, tag: u8, header: &mut Option<&[u8]>) -> Result<Self> {
         let (len, arrivals) = match header {
             Some(header) => (take_count(header)?, take_count(header)?),
             None => (0, 0),
@@ -63,10 +63,18 @@ impl Buffer {
         Ok(Buffer { rows: Sorted::new(place.prefix(&[tag]), len == 0), len, arrivals })
     }
 
-    pub(crate) fn save(&mut self, cx: &mut Context<'_>, header: &mut Vec<u8>) -> Result<()> {
+    pub fn save(&mut self, cx: &mut Context<'_>, header: &mut Vec<u8>) -> Result<()> {
         varint::put(header, self.len);
         varint::put(header, self.arrivals);
         self.rows.flush(cx)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.rows.bytes()
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -82,7 +90,7 @@ impl Buffer {
     }
 
     /// Adds a row that waits for the watermark. The key has one timer without a tag, at its earliest row.
-    pub(crate) fn hold(&mut self, cx: &mut Context<'_>, change: &Change<'_>, order: &[u8]) -> Result<()> {
+    pub fn hold(&mut self, cx: &mut Context<'_>, change: &Change<'_>, order: &[u8]) -> Result<()> {
         let earliest = self.first_time(cx)?;
         if earliest.is_none_or(|earliest| change.time.0 < earliest) {
             if let Some(earliest) = earliest {
@@ -95,19 +103,19 @@ impl Buffer {
     }
 
     /// Sets the timer of [`Buffer::hold`] again after it has fired.
-    pub(crate) fn wait(&mut self, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<()> {
+    pub fn wait(&mut self, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<()> {
         if let Some(earliest) = self.first_time(cx)? {
             cx.set_timer(TimeDomain::Event, scope, Timestamp(earliest), &[]);
         }
         Ok(())
     }
 
-    pub(crate) fn first_time(&mut self, cx: &Context<'_>) -> Result<Option<i64>> {
+    pub fn first_time(&mut self, cx: &Context<'_>) -> Result<Option<i64>> {
         Ok(self.rows.first(cx)?.map(|(key, _)| time_of(key)))
     }
 
     /// Removes the earliest row.
-    pub(crate) fn pop(&mut self, cx: &Context<'_>) -> Result<Bytes> {
+    pub fn pop(&mut self, cx: &Context<'_>) -> Result<Bytes> {
         let (_, row) = self.rows.pop_first(cx)?.ok_or_else(super::damaged)?;
         self.len = self.len.saturating_sub(1);
         Ok(row)

@@ -18,7 +18,7 @@ const PURGE: u8 = 0xFE;
 const PURGE_BYTES: usize = 128 << 10;
 
 /// What an operator keeps for one key.
-pub(crate) trait KeyState: Sized {
+pub trait KeyState: Sized {
     /// What all keys of the operator have in common.
     type Shape;
 
@@ -42,7 +42,7 @@ pub(crate) trait KeyState: Sized {
 
 /// Where the rows of one key are.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub struct Place {
     prefix: RowKey,
     is_new: bool,
 }
@@ -79,7 +79,7 @@ struct Entry<S> {
 }
 
 /// A write-back cache of the states of an operator's keys. Sub-keys must all have one length.
-pub(crate) struct Keyed<S> {
+pub struct Keyed<S> {
     index: HashTable<u32>,
     hasher: RandomState,
     entries: Vec<Option<Entry<S>>>,
@@ -91,7 +91,7 @@ pub(crate) struct Keyed<S> {
 }
 
 impl<S: KeyState> Keyed<S> {
-    pub(crate) fn new(ttl_ms: Option<u64>) -> Self {
+    pub fn new(ttl_ms: Option<u64>) -> Self {
         Keyed {
             index: HashTable::new(),
             hasher: RandomState::default(),
@@ -105,13 +105,7 @@ impl<S: KeyState> Keyed<S> {
 
     /// A key's state, to change.
     #[inline]
-    pub(crate) fn entry(
-        &mut self,
-        shape: &S::Shape,
-        cx: &mut Context<'_>,
-        scope: Scope<'_>,
-        sub: &[u8],
-    ) -> Result<&mut S> {
+    pub fn entry(&mut self, shape: &S::Shape, cx: &mut Context<'_>, scope: Scope<'_>, sub: &[u8]) -> Result<&mut S> {
         let at = self.find(shape, cx, scope, sub)?;
         self.change(at, scope)
     }
@@ -131,13 +125,13 @@ impl<S: KeyState> Keyed<S> {
     }
 
     /// A key's state, to read.
-    pub(crate) fn get(&mut self, shape: &S::Shape, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<&mut S> {
+    pub fn get(&mut self, shape: &S::Shape, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<&mut S> {
         let at = self.find(shape, cx, scope, &[])?;
         Ok(&mut self.at(at)?.state)
     }
 
     /// Handles a timer of a sweep or a purge. `false`: the timer is the operator's own.
-    pub(crate) fn tidy(&mut self, shape: &S::Shape, timer: &Timer, cx: &mut Context<'_>) -> Result<bool> {
+    pub fn tidy(&mut self, shape: &S::Shape, timer: &Timer, cx: &mut Context<'_>) -> Result<bool> {
         if let Some(sub) = timer.tag().strip_prefix(&[PURGE]) {
             let prefix = cx.row(ROWS, timer.scope(), sub);
             return purge(cx, [prefix]).map(|()| true);
@@ -150,8 +144,18 @@ impl<S: KeyState> Keyed<S> {
         Ok(true)
     }
 
+    /// The states that this step has changed.
+    pub(crate) fn changed_mut(&mut self) -> impl Iterator<Item = &mut S> {
+        self.changed.sort_unstable_by_key(|(_, at)| *at);
+        let (mut entries, mut next) = (self.entries.iter_mut(), 0);
+        self.changed.iter().filter_map(move |(_, at)| {
+            let skipped = at - std::mem::replace(&mut next, at + 1);
+            Some(&mut entries.nth(skipped as usize)?.as_mut()?.state)
+        })
+    }
+
     /// Passes each changed state to `finish`, then writes it.
-    pub(crate) fn flush(
+    pub fn flush(
         &mut self,
         shape: &S::Shape,
         cx: &mut Context<'_>,
@@ -191,7 +195,7 @@ impl<S: KeyState> Keyed<S> {
     }
 
     /// An estimate of the memory that it takes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.entries.capacity() * (size_of::<Option<Entry<S>>>() + 8) + self.bytes
     }
 

@@ -8,10 +8,13 @@ mod expiry;
 mod keyed;
 mod sorted;
 
-pub(crate) use buffer::{Buffer, Piece, put_counter, time_key, time_of};
+pub use buffer::{Buffer, Piece};
+pub(crate) use buffer::{put_counter, time_key, time_of};
 pub(crate) use expiry::Expiry;
-pub(crate) use keyed::{KeyState, Keyed, Place, live_header, purge};
-pub(crate) use sorted::{Key, Sorted, Stored};
+pub use keyed::{KeyState, Keyed, Place};
+pub(crate) use keyed::{live_header, purge};
+pub use sorted::Key;
+pub(crate) use sorted::{Sorted, Stored};
 
 use keystead_stream::engine::{StateId, varint};
 use keystead_stream::{Error, ErrorKind, Result};
@@ -20,17 +23,17 @@ const HEADERS: StateId = StateId(0);
 const ROWS: StateId = StateId(1);
 
 #[cold]
-pub(crate) fn damaged() -> Error {
+pub fn damaged() -> Error {
     Error::new(ErrorKind::Fatal, "the state of a SQL operator is damaged")
 }
 
 #[inline]
-pub(crate) fn take_count(bytes: &mut &[u8]) -> Result<u64> {
+pub fn take_count(bytes: &mut &[u8]) -> Result<u64> {
     varint::take(bytes).ok_or_else(damaged)
 }
 
 #[inline]
-pub(crate) fn take_signed(bytes: &mut &[u8]) -> Result<i64> {
+pub fn take_signed(bytes: &mut &[u8]) -> Result<i64> {
     varint::take_signed(bytes).ok_or_else(damaged)
 }
 

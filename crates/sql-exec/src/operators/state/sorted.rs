@@ -15,7 +15,7 @@ const MAX_KEY_BYTES: usize = 56 << 10;
 const NODE_ENTRIES: usize = 11;
 
 /// What follows the prefix in a row's key.
-pub(crate) type Key = RowKey;
+pub type Key = RowKey;
 
 /// A value of [`Sorted`]. Its encoding is persisted.
 pub(crate) trait Stored: Sized {
@@ -141,6 +141,11 @@ impl<V: Stored> Sorted<V> {
             self.unread = self.read(cx, &from, PAGE * PAGE)?;
         }
         Ok(self.live.iter().map(|(key, entry)| (key, &entry.value)))
+    }
+
+    /// The values that this step has changed.
+    pub(crate) fn changed_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        self.live.values_mut().filter(|entry| entry.is_changed).map(|entry| &mut entry.value)
     }
 
     /// Whether it is known to have no entry.

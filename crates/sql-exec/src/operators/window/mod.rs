@@ -14,14 +14,13 @@ use crate::plan::{Window, WindowGroup, Windowing};
 use keystead_stream::engine::windows::Grid;
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use slices::Slicing;
-use std::sync::Arc;
 
 /// Times and spans up to this many milliseconds can be added without overflow. Every `TIMESTAMP` is smaller.
 const MAX_MILLIS: i64 = 1 << 56;
 
 pub(super) fn build(group: &WindowGroup, input: &Input, functions: &Functions) -> Result<Built> {
     input.require_row_times()?;
-    let calls = Arc::new(Calls::new(&group.aggregates, &input.types, functions, input.is_updating, true)?);
+    let calls = Calls::new(&group.aggregates, &input.types, functions, input.is_updating, true)?.batched();
     let (slicing, windows) = match group.windowing {
         Windowing::Attached(start, end) => {
             input.check_columns([start, end])?;

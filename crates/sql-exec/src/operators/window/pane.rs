@@ -8,7 +8,7 @@ use crate::data::Value;
 use crate::operators::calls::{Calls, Delta, Purpose, Tally, bits};
 use crate::operators::convert::{CallMap, tag_at, tag_of, with_value};
 use crate::operators::state::{
-    Key, KeyState, Place, Sorted, Stored, damaged, purge, take_count, take_key, take_signed,
+    Key, KeyState, Keyed, Place, Sorted, Stored, damaged, purge, take_count, take_key, take_signed,
 };
 use crate::operators::{Changes, decode, reject};
 use crate::plan::Windowing;
@@ -163,7 +163,7 @@ impl Sets {
     fn results(&mut self, calls: &Calls, cx: &Context<'_>, window: &Pane, row: &mut Vec<Value>) -> Result<()> {
         let start = row.len();
         for (call, state) in calls.list.iter().zip(&window.states) {
-            row.push(call.result(state)?);
+            row.push(if call.is_distinct { Value::Null } else { call.result(state)? });
         }
         if calls.sets.is_empty() {
             return Ok(());
@@ -232,6 +232,14 @@ impl Fold {
 pub(super) struct Panes {
     pub(super) panes: Sorted<Pane>,
     pub(super) sets: Sets,
+}
+
+/// Has workers apply the rows of this step.
+pub(super) fn settle(calls: &Calls, keys: &mut Keyed<Panes>) -> Result<()> {
+    if !calls.is_batched() {
+        return Ok(());
+    }
+    calls.settle(keys.changed_mut().flat_map(|key| key.panes.changed_mut()).map(|pane| &mut pane.states))
 }
 
 impl KeyState for Panes {

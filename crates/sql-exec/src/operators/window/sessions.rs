@@ -2,7 +2,7 @@
 //!
 //! A row that extends a session does not move its timer: when the timer fires early, it is set again.
 
-use super::pane::{PANES, Pane, Panes, bounds};
+use super::pane::{PANES, Pane, Panes, bounds, settle};
 use super::{checked_time, span};
 use crate::operators::calls::{Calls, Delta};
 use crate::operators::state::{KeyState, Keyed, Piece, Place, Sorted, damaged, put_counter, time_key, time_of};
@@ -25,6 +25,7 @@ pub(super) fn build(gap: i64, keys: &[usize], calls: Arc<Calls>, input: &Input) 
         calls: calls.clone(),
         width,
         keys: Keyed::new(None),
+        has_new_rows: false,
         scratch: Vec::new(),
     })
 }
@@ -90,11 +91,13 @@ struct Sessions {
     calls: Arc<Calls>,
     width: usize,
     keys: Keyed<Panes>,
+    has_new_rows: bool,
     scratch: Vec<u8>,
 }
 
 impl RowOperator for Sessions {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        self.has_new_rows = true;
         let Panes { panes, sets } = self.keys.entry(&(), cx, change.scope, &[])?;
         let Some(session) = session_of(panes, &self.calls, self.gap, change, cx)? else { return Ok(()) };
         // No other session can begin with a row of this time.
@@ -103,6 +106,9 @@ impl RowOperator for Sessions {
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        if std::mem::take(&mut self.has_new_rows) {
+            settle(&self.calls, &mut self.keys)?;
+        }
         if self.keys.tidy(&(), timer, cx)? {
             return Ok(());
         }
@@ -116,6 +122,7 @@ impl RowOperator for Sessions {
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        settle(&self.calls, &mut self.keys)?;
         self.keys.flush(&(), cx, |_, _, _| Ok(()))
     }
 

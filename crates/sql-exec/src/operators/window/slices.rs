@@ -3,7 +3,7 @@
 //! A key's panes are stored under their end. Its timer is that of the next window of its earliest pane.
 
 use super::checked_time;
-use super::pane::{Pane, Panes};
+use super::pane::{Pane, Panes, settle};
 use crate::operators::calls::{Calls, Delta};
 use crate::operators::state::{Key, Keyed, damaged, time_key};
 use crate::operators::{Change, Changes, RowOperator, adds, window_bound};
@@ -24,12 +24,13 @@ pub(super) struct Slices {
     calls: Arc<Calls>,
     width: usize,
     keys: Keyed<Panes>,
+    has_new_rows: bool,
     scratch: Vec<u8>,
 }
 
 impl Slices {
     pub(super) fn new(slicing: Slicing, calls: Arc<Calls>, width: usize) -> Self {
-        Slices { slicing, calls, width, keys: Keyed::new(None), scratch: Vec::new() }
+        Slices { slicing, calls, width, keys: Keyed::new(None), has_new_rows: false, scratch: Vec::new() }
     }
 
     /// Closes the hopping or tumbling window that ends at `end`.
@@ -132,6 +133,7 @@ impl RowOperator for Slices {
             return Ok(());
         }
         let (calls, delta) = (&*self.calls, Delta { row: change.row, adds: adds(change.kind) });
+        self.has_new_rows = true;
         let Panes { panes, sets } = self.keys.entry(&(), cx, change.scope, &[])?;
         let (mut id, mut merged) = (time_key(end), None::<Key>);
         match self.slicing {
@@ -162,6 +164,9 @@ impl RowOperator for Slices {
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        if std::mem::take(&mut self.has_new_rows) {
+            settle(&self.calls, &mut self.keys)?;
+        }
         if self.keys.tidy(&(), timer, cx)? {
             return Ok(());
         }
@@ -174,6 +179,7 @@ impl RowOperator for Slices {
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        settle(&self.calls, &mut self.keys)?;
         self.keys.flush(&(), cx, |_, _, _| Ok(()))
     }
 

@@ -46,7 +46,10 @@ fn merged(inner: &Op, outer: &Op, is_shared: bool) -> Option<Op> {
     projection.iter().chain(second).for_each(|value| count_uses(value, &mut uses));
     let is_repeated = values.iter().zip(uses).any(|(value, uses)| matches!(value, Expr::Call(..)) && uses > 1);
     let deepest = |values: &[Expr], filter: &Option<Expr>| values.iter().chain(filter).map(depth).max().unwrap_or(0);
+    // Rows should be dropped before they reach the stage that calls workers.
+    let filters_first = first.is_some() && outer.runs_in_workers() && !inner.runs_in_workers();
     if is_repeated
+        || filters_first
         || !can_inline(projection.iter().chain(second), values)
         || (is_shared && first.is_some())
         || deepest(values, first) + deepest(projection, second) > MAX_OPERATORS

@@ -81,6 +81,16 @@ impl Graph {
         };
         let left = self.lower(&join.left)?;
         let mut condition = self.condition(join)?;
+        // A join cannot call workers for a pair of rows, but a filter behind it can.
+        let width = condition.left_width;
+        let is_filter =
+            |part: &mut Expr| join_type == JoinType::Inner && part.calls_workers() && equality(part, width).is_none();
+        let later: Vec<Expr> = condition.parts.extract_if(.., is_filter).collect();
+        let joined = self.join_with(join, left, join_type, condition)?;
+        Ok(if later.is_empty() { joined } else { self.keep(&joined, later) })
+    }
+
+    fn join_with(&mut self, join: &df::Join, left: Rel, join_type: JoinType, mut condition: Condition) -> Result<Rel> {
         let (mut right, mut filters) = (&*join.right, Vec::new());
         while let LogicalPlan::Filter(filter) = right {
             filters.push(filter);

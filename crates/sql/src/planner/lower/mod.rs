@@ -7,6 +7,7 @@ mod graph;
 mod join;
 mod lookup;
 mod over;
+mod process;
 mod properties;
 mod prune;
 mod rank;
@@ -158,6 +159,10 @@ impl Graph {
             (Kind::Match(pattern), Some(input)) => {
                 let input = self.lower(input)?;
                 self.pattern(&input, pattern, columns)
+            }
+            (Kind::Process(call), Some(input)) => {
+                let input = self.lower(input)?;
+                self.process(&input, call, &columns)
             }
             (Kind::Elements(array), _) => {
                 let row = self.values(vec![Vec::new()], Vec::new());

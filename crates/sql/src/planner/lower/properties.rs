@@ -31,7 +31,7 @@ fn is_updating(op: &Op, inputs: &[&Node]) -> bool {
         Op::Join(Join { kind: JoinKind::Regular, join_type, .. }) => {
             inherited || !matches!(join_type, JoinType::Inner | JoinType::Semi)
         }
-        Op::Join(_) => false,
+        Op::Join(_) | Op::Process(_) => false,
         _ => inherited,
     }
 }

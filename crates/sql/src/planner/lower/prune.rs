@@ -59,6 +59,7 @@ fn uses_event_time(op: &Op) -> bool {
         Op::AssignWindows(_) | Op::WindowGroup(_) | Op::SortByTime(_) => true,
         Op::Over(over) => !over.by_arrival,
         Op::Match(spec) => !spec.by_arrival,
+        Op::Process(spec) => spec.has_event_time,
         Op::Rank(rank) => rank.window.is_some() || matches!(rank.order, RankOrder::FirstByTime | RankOrder::LastByTime),
         Op::Join(join) => join.kind != JoinKind::Regular,
         _ => false,
@@ -81,7 +82,7 @@ fn drop_outputs(op: &mut Op, demand: &Demand, widths: &[usize]) {
 /// The number of columns that the operator copies from its inputs to the start of its output.
 fn passed_on(op: &Op, widths: &[usize]) -> usize {
     match op {
-        Op::Calc { .. } | Op::Group(_) | Op::WindowGroup(_) | Op::Match(_) => 0,
+        Op::Calc { .. } | Op::Group(_) | Op::WindowGroup(_) | Op::Match(_) | Op::Process(_) => 0,
         Op::Join(join) if matches!(join.join_type, JoinType::Semi | JoinType::Anti) => widths[0],
         _ => widths.iter().sum(),
     }
@@ -217,6 +218,7 @@ fn map_columns(op: &mut Op, left: (usize, usize), map: &dyn Fn(usize) -> usize) 
                 }
             }
         }
+        Op::Process(spec) => spec.keys.iter_mut().chain(&mut spec.arguments).for_each(one),
         _ => unreachable!("every operator is listed"),
     }
 }

@@ -78,7 +78,7 @@ impl Graph {
                     input
                 }
                 Op::Union => (0..width).map(|column| input.iter().skip(column).step_by(width).any(|is| *is)).collect(),
-                Op::WindowGroup(_) | Op::Match(_) => Vec::new(),
+                Op::WindowGroup(_) | Op::Match(_) | Op::Process(_) => Vec::new(),
                 _ => input,
             };
             own.resize(width, false);

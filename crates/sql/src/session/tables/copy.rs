@@ -22,7 +22,7 @@ impl Session {
     pub(crate) async fn copy_in(&self, copy: &Copy) -> Result<CopyIn> {
         let objects = self.objects().await?;
         let entry = self.writable(&copy.table, &objects)?;
-        let planner = self.row_planner(entry, &[]);
+        let planner = self.row_planner(entry);
         let targets = planner.targets(&copy.columns)?;
         let mut writer = self.writer(&copy.table, &objects, planner.plain_rule(), Vec::new()).await?;
         writer.fallbacks = planner.fallbacks(|at| targets.contains(&at))?;

@@ -45,7 +45,7 @@ impl Session {
             return refused(format!("a map named {name} exists"), remedy);
         }
         check_mirror(table)?;
-        self.row_planner(entry, &[]).fallbacks(|_| false)?;
+        self.row_planner(entry).fallbacks(|_| false)?;
         host.create_table(
             table,
             &Stored::new(Entry::Table(entry.clone()), None).created_at(Some(host.now_ms())).encode()?,

@@ -58,6 +58,8 @@ impl Session {
             }
             Grid::ShowDependencies => self.show_dependencies().await,
             Grid::Subscribe(subscribe) => self.subscribe(subscribe).await,
+            Grid::Function(statement) => self.name_function(statement).await,
+            Grid::ShowUserFunctions => self.show_user_functions().await,
             Grid::Index(statement) => self.execute_on_indexes(statement).await,
         }
     }

@@ -55,7 +55,7 @@ impl Session {
     /// Why a view that starts from its tables' present rows would lack something that the old one has.
     pub(in crate::session) fn obstacle_to_backfill(&self, plan: &Plan, objects: &Objects) -> Result<Option<String>> {
         for (at, node) in plan.nodes.iter().enumerate() {
-            if matches!(node.op, Op::LookupJoin(_))
+            if matches!(node.op, Op::LookupJoin(_) | Op::Process(_))
                 || expressions(&node.op).into_iter().any(|expr| calls(expr, "proctime"))
             {
                 return Ok(Some("its result depends on when rows arrived".to_owned()));

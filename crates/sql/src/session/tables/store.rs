@@ -1,6 +1,6 @@
 //! What tables of the grid need from the peer.
 
-use crate::session::{Error, Result};
+use crate::session::{AppFunctions, Error, Result};
 use keystead_stream::{KeyFormat, MapCodec};
 use serde_json::Value as Json;
 
@@ -11,6 +11,12 @@ pub trait Store: keystead_sql_direct::Store {
     fn state_of(&self, job: &str) -> Option<&'static str>;
     /// Whether a map exists, as of the last [`Host::objects`](crate::session::Host::objects).
     fn has_map(&self, map: &str) -> bool;
+
+    /// The functions of workers, as of the same moment.
+    fn functions(&self) -> AppFunctions;
+
+    /// Gives a function a further name, or removes that name.
+    async fn name_function(&self, name: &str, function: Option<&str>) -> Result<()>;
 
     /// The pipelines that follow a map, as of the same moment.
     fn followers(&self, map: &str) -> Vec<String>;

@@ -101,7 +101,7 @@ impl Session {
         self.check_unknown(Role::Write, &name, &objects)?;
         let entry = self.writable(&name, &objects).map_err(|error| error.at(""))?;
         let mut writer = self.writer(&name, &objects, Rule::Replace, Vec::new()).await?;
-        writer.fallbacks = self.row_planner(entry, &[]).fallbacks(|_| false)?;
+        writer.fallbacks = self.row_planner(entry).fallbacks(|_| false)?;
         Ok(push.run(writer).await?)
     }
 }

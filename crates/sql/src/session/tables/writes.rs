@@ -29,9 +29,20 @@ fn check_width(given: usize, targets: &[usize], table: &Name) -> Result<()> {
 }
 
 impl Session {
-    pub(super) fn row_planner<'a>(&self, entry: &'a TableEntry, parameters: &'a [Parameter]) -> RowPlanner<'a> {
+    pub(super) fn row_planner<'a>(&self, entry: &'a TableEntry) -> RowPlanner<'a> {
         let functions = self.shared.functions.at(Timestamp(self.shared.host.now_ms().cast_signed()));
-        RowPlanner::new(entry, functions, parameters)
+        RowPlanner::new(entry, functions, &[])
+    }
+
+    /// One that can also call workers, which a column's default cannot.
+    fn write_planner<'a>(
+        &self,
+        write: &Write,
+        objects: &'a Objects,
+        parameters: &'a [Parameter],
+    ) -> Result<RowPlanner<'a>> {
+        let functions = objects.functions.at(Timestamp(self.shared.host.now_ms().cast_signed()));
+        Ok(RowPlanner::new(self.writable(&write.table, objects)?, functions, parameters))
     }
 
     /// A writer without rows.
@@ -107,7 +118,7 @@ impl Session {
         parameters: &[Parameter],
     ) -> Result<(Writer, Vec<Column>)> {
         let entry = self.writable(&write.table, objects)?;
-        let (table, planner) = (&entry.table, self.row_planner(entry, parameters));
+        let (table, planner) = (&entry.table, self.write_planner(write, objects, parameters)?);
         let is_insert = matches!(write.verb, Verb::Insert { .. });
         if managed::is_append_only(table) && !is_insert {
             let cause = format!("`{}` has no primary key, so it is append-only", table.name);
@@ -184,7 +195,7 @@ impl Session {
         parameters: &[Parameter],
     ) -> Result<Option<Rows>> {
         let objects = self.objects().await?;
-        let (columns, _) = self.row_planner(self.writable(&write.table, &objects)?, parameters).returning(write)?;
+        let (columns, _) = self.write_planner(write, &objects, parameters)?.returning(write)?;
         Ok(write.returning.as_ref().map(|_| Rows::of(columns, Vec::new())))
     }
 
@@ -196,7 +207,7 @@ impl Session {
         if objects.grid_table(&write.table).is_err() {
             return Ok(BTreeMap::new());
         }
-        let mut types = self.row_planner(self.writable(&write.table, &objects)?, &[]).parameter_types(&write)?;
+        let mut types = self.write_planner(&write, &objects, &[])?.parameter_types(&write)?;
         if types.len() < write.parameters() && write.query().values().is_none() {
             types = self.parameter_types(write.query()).await?.into_iter().chain(types).collect();
         }

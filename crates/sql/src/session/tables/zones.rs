@@ -90,7 +90,7 @@ impl Session {
         if let Some((write, entry)) = write.as_ref().and_then(|it| Some((it, objects.grid_table(&it.table).ok()?))) {
             write.assignments.iter().for_each(|(column, value)| zones.assign(&column.text, value.expression()));
             if let (Verb::Insert { columns, .. }, Some(rows)) = (&write.verb, query.values()) {
-                for (at, target) in self.row_planner(entry, &[]).targets(columns)?.into_iter().enumerate() {
+                for (at, target) in self.row_planner(entry).targets(columns)?.into_iter().enumerate() {
                     rows.iter().for_each(|row| zones.assign(&entry.table.columns[target].name, row.get(at)));
                 }
             }

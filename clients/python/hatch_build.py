@@ -29,6 +29,7 @@ FILES = [
     "snapshots",
     "access",
     "partitioning",
+    "functions",
     "workers",
 ]
 

@@ -7,7 +7,8 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
@@ -15,6 +16,7 @@ from typing import TypeVar
 import keystead
 from keystead import aio
 from keystead._failure import lost
+from keystead.reports import AppWorker
 
 T = TypeVar("T")
 
@@ -86,6 +88,33 @@ def failure_of(process: subprocess.Popen[str]) -> str:
     """The output of a worker that fails by itself."""
     assert process.wait(TIMEOUT) == 1
     return process.stderr.read()
+
+
+def processes(directory: Path) -> list[str]:
+    """The workers whose files are in a directory."""
+    found = []
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        try:
+            if f"keystead.worker\0{directory}/".encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
+                found.append(pid)
+        except OSError:
+            continue
+    return found
+
+
+def workers(grid: keystead.Client, app: str) -> list[AppWorker]:
+    return [worker for worker in grid.apps.list(log_of=app).workers if worker.app == app]
+
+
+def wait_for_version(grid: keystead.Client, app: str, version: int) -> None:
+    eventually(lambda: [worker.version for worker in workers(grid, app)] == [version] * 3, pause=0.15)
+
+
+def wait_for_rows(grid: keystead.Client, query: str, rows: Iterable[tuple]) -> None:
+    expected, until = Counter(rows), time.monotonic() + TIMEOUT
+    while (found := Counter(grid.sql(query))) != expected:
+        assert time.monotonic() < until, f"missing: {expected - found}, unexpected: {found - expected}"
+        time.sleep(0.1)
 
 
 class Peers:

@@ -12,11 +12,10 @@ from pathlib import Path
 
 import probes
 import pytest
-from peers import TIMEOUT, Peers, connect_aio, eventually
+from peers import TIMEOUT, Peers, connect_aio, eventually, processes, wait_for_version, workers
 
 import keystead
 from keystead import JSON, TEXT, Client
-from keystead.reports import AppWorker
 from keystead.worker import Worker
 
 BANK = Path(__file__).parents[3] / "examples/python/bank.py"
@@ -44,26 +43,6 @@ def empty(grid: Client) -> None:
         grid.apps.remove(app.name)
     for name in grid.maps():
         grid.drop_map(name)
-
-
-def processes(directory: Path) -> list[str]:
-    """The workers whose files are in a directory."""
-    found = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        try:
-            if f"keystead.worker\0{directory}/".encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
-                found.append(pid)
-        except OSError:
-            continue
-    return found
-
-
-def workers(grid: Client, app: str) -> list[AppWorker]:
-    return [worker for worker in grid.apps.list(log_of=app).workers if worker.app == app]
-
-
-def wait_for_version(grid: Client, app: str, version: int) -> None:
-    eventually(lambda: [worker.version for worker in workers(grid, app)] == [version] * 3, pause=0.15)
 
 
 def task_source(name: str, result: str) -> str:

@@ -350,6 +350,26 @@ class AppVersion:
 
 
 @dataclass(frozen=True)
+class FunctionField:
+    """A parameter or a result of a SQL function. Of the results, only side outputs have names."""
+
+    name: str
+    sql_type: str
+
+
+@dataclass(frozen=True)
+class AppFunction:
+    """A SQL function. `retracts` says whether it takes updating input; only an asynchronous one has a `concurrency`."""
+
+    name: str
+    kind: Literal["scalar", "table", "aggregate", "process", "unknown"]
+    parameters: tuple[FunctionField, ...]
+    results: tuple[FunctionField, ...]
+    retracts: bool
+    concurrency: int | None
+
+
+@dataclass(frozen=True)
 class App:
     """An app, with its oldest version first. It has no `active_version` if users run its workers."""
 
@@ -357,6 +377,7 @@ class App:
     active_version: int | None
     tasks: tuple[str, ...]
     versions: tuple[AppVersion, ...]
+    functions: tuple[AppFunction, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _NULLS = {pb.VALUE_CODEC_JSON: b"null", pb.VALUE_CODEC_MSGPACK: b"\xc0"}
-_declared: ContextVar[list[Task[..., Any]]] = ContextVar("declared")
+_declared: ContextVar[list[object]] = ContextVar("declared")
 
 
 class RefusalError(Exception):
@@ -111,8 +111,8 @@ def task(function: Callable[..., Any] | None = None, /, *, name: str | None = No
 
 
 @contextmanager
-def _collecting() -> Iterator[list[Task[..., Any]]]:
-    """Gives the tasks that are declared within the block, in any module."""
+def _collecting() -> Iterator[list[object]]:
+    """Gives the tasks and SQL functions that are declared within the block, in any module."""
     token = _declared.set([])
     try:
         yield _declared.get()

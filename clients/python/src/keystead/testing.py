@@ -1,10 +1,10 @@
-"""Testing tasks without a grid."""
+"""Testing tasks and SQL functions without a grid."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, MutableMapping
-from typing import Any, TypeVar
+from collections.abc import Iterable, Iterator, MutableMapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from keystead import _pb as pb
 from keystead._call_state import CallState
@@ -14,7 +14,12 @@ from keystead._tasks import Key, key_bytes
 from keystead._typed import typed_codec
 from keystead.encoding import JSON, KEY_CODECS, VALUE_CODECS, Codec, decode_key, encode_key, wire_codec
 from keystead.errors import ConflictError, InvalidRequestError, TaskError
+from keystead.functions._declaring import Aggregate, Function, ProcessFunction, SqlFunction, declared_by
+from keystead.functions._running import Runner
 from keystead.tasks import Task
+
+if TYPE_CHECKING:  # That module needs pyarrow.
+    from keystead.functions._harness import Group, Job, StoredKey
 
 __all__ = ["Harness", "MemoryMap"]
 
@@ -69,9 +74,10 @@ class Harness:
     """Runs tasks on maps in memory, one at a time, with a grid's encodings, slot rule and atomicity.
 
     It has a grid's default limits on a call's payload, result and writes, but none on time or memory.
+    SQL functions run through the worker's code, with Arrow batches and encoded state. Their exceptions are passed on.
 
     Attributes:
-        now_ms: The time that tasks see. It stands still unless the test sets it.
+        now_ms: The time that tasks and process functions see. It stands still unless the test sets it.
     """
 
     def __init__(self, *, now_ms: int | None = None) -> None:
@@ -118,6 +124,37 @@ class Harness:
                 self._maps[write.map]._entries.pop(write.key, None)
         return result
 
+    def call(self, function: Function[..., Any], *arguments: object) -> Any:
+        """The value of a scalar function for one row, or the list of a table function's rows."""
+        return self.call_many(function, [arguments])[0]
+
+    def call_many(self, function: Function[..., Any], rows: Iterable[Sequence[object]]) -> list[Any]:
+        """As `call`, for a batch of rows."""
+        runner = _runner(function, Function, "function")
+        from keystead.functions._harness import call_many
+
+        return call_many(runner, list(rows))
+
+    def aggregate(self, cls: type[R], *, stored: bytes = b"") -> Group[R]:
+        """A group of an aggregate function. To test an upgrade, pass the `stored` of the former version's group."""
+        runner = _runner(cls, Aggregate, "aggregate")
+        from keystead.functions._harness import Group
+
+        return Group(runner, stored)
+
+    def process(
+        self,
+        function: ProcessFunction[..., Any],
+        *constants: object,
+        event_time: bool = False,
+        stored: dict[Any, StoredKey] | None = None,
+    ) -> Job:
+        """A job of a process function. `event_time` stands for the query's `on_time`; `stored` is as in `aggregate`."""
+        runner = _runner(function, ProcessFunction, "process")
+        from keystead.functions._harness import Job
+
+        return Job(self, runner, constants, event_time, stored or {})
+
     def _check(self, effects: pb.TaskEffects) -> None:
         _check_size("result", len(effects.result.data), MAX_PAYLOAD_BYTES)
         _check_size("writes", sum(len(it.key) + len(it.value.data) for it in effects.writes), MAX_WRITE_BYTES)
@@ -152,6 +189,12 @@ class Harness:
             del keys[request.limit :]
         entries = [pb.TaskEntry(key=key, value=found._entries[key]) for key in keys if key in found._entries]
         return pb.TaskEntries(map=found._map, entries=entries)
+
+
+def _runner(decorated: object, kind: type[SqlFunction], decorator: str) -> Runner:
+    if not isinstance(function := declared_by(decorated), kind):
+        raise InvalidRequestError("KS1001", f"cannot run {decorated!r} here", f"decorate it with @keystead.{decorator}")
+    return function._runner
 
 
 def _check_size(what: str, size: int, limit: int) -> None:

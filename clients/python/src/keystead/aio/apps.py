@@ -1,4 +1,4 @@
-"""Apps: files of tasks that the grid stores and the peers run."""
+"""Apps: files of tasks and SQL functions that the grid stores and the peers run."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Apps:
         return report(App, await self._transport.call("Apps/Activate", request, pb.AppInfo, changes=True))
 
     async def remove(self, name: str) -> None:
-        """Ends an app's workers, and deletes its versions and the names of its tasks, if it exists."""
+        """Ends an app's workers, and deletes its versions and the names of its tasks and functions, if it exists."""
         await self._transport.call("Apps/Remove", pb.RemoveAppRequest(app=name), pb.RemoveAppReply, changes=True)
 
     async def list(self, *, log_of: str | None = None) -> AppListing:

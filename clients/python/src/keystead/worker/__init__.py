@@ -1,4 +1,4 @@
-"""Runs tasks for a grid's peers: `Worker` within a program, or `python -m keystead.worker FILE`."""
+"""Runs tasks and SQL functions for a grid's peers: `Worker` within a program, or `python -m keystead.worker FILE`."""
 
 from keystead.worker._remote import Worker
 

@@ -1,9 +1,10 @@
-"""Serves the tasks of a Python file or a wheel to a grid. It installs no dependencies."""
+"""Serves the tasks and SQL functions of a Python file or a wheel to a grid. It installs no dependencies."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import logging
 import os
 import signal
@@ -12,6 +13,7 @@ import tempfile
 import time
 import traceback
 from pathlib import Path
+from typing import Any
 
 from keystead._failure import is_untrusted
 from keystead.apps import app_name
@@ -20,7 +22,7 @@ from keystead.errors import InvalidRequestError, KeysteadError
 from keystead.security import Tls, tls_from_environment
 from keystead.worker import _supervised
 from keystead.worker._failures import user_trace
-from keystead.worker._loading import LoadError, Tasks, load
+from keystead.worker._loading import App, LoadError, load
 from keystead.worker._remote import MAX_BACKOFF_SECONDS, Worker, is_final, log
 
 EXAMPLE = """example:
@@ -99,13 +101,18 @@ class _ImportFailedError(Exception):
     """Holds the user's stack trace."""
 
 
-def _load(file: Path, unpack_into: Path) -> Tasks:
+def _load(file: Path, unpack_into: Path) -> App:
     try:
-        return load(file, unpack_into)
+        app = load(file, unpack_into)
     except (LoadError, KeyboardInterrupt):
         raise
     except BaseException as error:
         raise _ImportFailedError(user_trace(error).rstrip()) from None
+    if app.functions:
+        # A batch keeps thousands of objects alive, which by default makes the collector scan all modules repeatedly.
+        gc.freeze()
+        gc.set_threshold(50_000)
+    return app
 
 
 def _serve(options: argparse.Namespace) -> None:
@@ -115,12 +122,13 @@ def _serve(options: argparse.Namespace) -> None:
         asyncio.run(_supervised.serve(_load(file, file.parent / f"{file.stem}.unpacked"), options.socket))
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="keystead-") as directory:
-        tasks = _load(file, Path(directory)).values()
+        loaded = _load(file, Path(directory))
+        served: list[Any] = [*loaded.tasks.values(), *loaded.functions.values()]
         # After the import, so that the file's own configuration wins.
         logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
         app = app_name(file) if options.app is None else options.app
         with _connect(options) as grid:
-            Worker(grid, tasks, app=app, version=options.version, only_endpoint=options.only_endpoint).run()
+            Worker(grid, served, app=app, version=options.version, only_endpoint=options.only_endpoint).run()
 
 
 def main() -> None:

@@ -32,11 +32,15 @@ def failure_of(task: str, error: BaseException, state: CallState) -> pb.WorkerFa
     elif isinstance(error, KeysteadError) and error in state.read_errors:
         kind, code, message = pb.WORKER_FAILURE_KIND_READ, error.code, error.cause
     else:
-        kind, code, message = pb.WORKER_FAILURE_KIND_UNSPECIFIED, type(error).__name__, _text(error)
+        kind, code, message = pb.WORKER_FAILURE_KIND_UNSPECIFIED, type(error).__name__, bounded(error)
         trace = user_trace(error)
-        with suppress(OSError, ValueError):  # The call must end even if stderr is closed.
-            print(f"The task {task} failed:\n{trace}", end="", file=sys.stderr, flush=True)
-    return pb.WorkerFailure(kind=kind, code=_text(code), message=_text(message), trace=trace)
+        print_failure(f"task {task}", trace)
+    return pb.WorkerFailure(kind=kind, code=bounded(code), message=bounded(message), trace=trace)
+
+
+def print_failure(what: str, trace: str) -> None:
+    with suppress(OSError, ValueError):  # The call must end even if stderr is closed.
+        print(f"The {what} failed:\n{trace}", end="", file=sys.stderr, flush=True)
 
 
 def user_trace(error: BaseException) -> str:
@@ -47,16 +51,16 @@ def user_trace(error: BaseException) -> str:
         part = parts.pop()
         part.stack[:] = [frame for frame in part.stack if not frame.filename.startswith(_MACHINERY)]
         parts += [other for other in (part.__cause__, part.__context__) if other is not None]
-    return _text("".join(whole.format()))
+    return bounded("".join(whole.format()))
 
 
-def _text(value: object) -> str:
+def bounded(value: object, limit: int = MAX_TEXT_CHARACTERS) -> str:
     """Bounded text without lone surrogates, which protobuf refuses."""
     try:
         text = str(value)
     except Exception:
         text = f"<unprintable {type(value).__name__}>"
-    if len(text) > MAX_TEXT_CHARACTERS:
-        half = MAX_TEXT_CHARACTERS // 2
+    if len(text) > limit:
+        half = limit // 2
         text = f"{text[:half]} ... {text[-half:]}"
     return text.encode(errors="backslashreplace").decode()

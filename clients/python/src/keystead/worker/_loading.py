@@ -1,4 +1,4 @@
-"""Finds the tasks of a file or wheel."""
+"""Finds the tasks and SQL functions of a file or wheel."""
 
 from __future__ import annotations
 
@@ -12,10 +12,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from keystead import _pb as pb
 from keystead.errors import InvalidRequestError
+from keystead.functions._declaring import SqlFunction, declared_by
 from keystead.tasks import Task, _collecting
 
-Tasks = dict[str, Task[..., Any]]
+_DECORATORS = "@keystead.task, function, aggregate or process"
 
 MAX_UNPACKED_BYTES = 512 << 20
 MAX_UNPACKED_FILES = 20_000
@@ -29,32 +31,44 @@ class LoadError(InvalidRequestError):
         return cls("KS1001", cause, remedy)
 
 
-def by_name(tasks: Iterable[Task[..., Any]]) -> Tasks:
-    """Checks the tasks of an app."""
-    named: Tasks = {}
-    for task in tasks:
-        if not isinstance(task, Task):
-            raise LoadError.of(f"{task!r} is not a task", "decorate it with @keystead.task")
-        if named.setdefault(task.name, task) is not task:
-            raise LoadError.of(f"two tasks are named {task.name!r}", "rename one, or use @keystead.task(name=...)")
-        _ = task.payload_type  # An unusable hint fails now, and not at the first call.
-    if not named:
-        remedy = "decorate a function with @keystead.task; in a wheel, list its module as an entry point of `keystead`"
-        raise LoadError.of("the app has no tasks", remedy)
-    return named
+class App:
+    """Tasks and functions by name. An unusable type hint fails here, and not at the first call."""
+
+    def __init__(self, decorated: Iterable[object]) -> None:
+        self.tasks: dict[str, Task[..., Any]] = {}
+        self.functions: dict[str, SqlFunction] = {}
+        for each in map(declared_by, decorated):
+            if isinstance(each, Task):
+                if self.tasks.setdefault(each.name, each) is not each:
+                    remedy = "rename one, or use @keystead.task(name=...)"
+                    raise LoadError.of(f"two tasks are named {each.name!r}", remedy)
+                _ = each.payload_type
+            elif isinstance(each, SqlFunction):
+                if any(name.lower() == each.name.lower() and it is not each for name, it in self.functions.items()):
+                    raise LoadError.of(f"two functions are named {each.name!r}", "rename one; SQL ignores case")
+                self.functions[each.name] = each
+            else:
+                raise LoadError.of(f"{each!r} is not a task or a SQL function", f"decorate it with {_DECORATORS}")
+        if not self.tasks and not self.functions:
+            remedy = f"use {_DECORATORS}; in a wheel, list the module as an entry point of `keystead`"
+            raise LoadError.of("the app has no tasks or functions", remedy)
+        self._declarations = [function._declaration() for function in self.functions.values()]
+
+    def hello(self, name: str = "", version: int = 0) -> pb.WorkerHello:
+        return pb.WorkerHello(app=name, version=version, tasks=list(self.tasks), functions=self._declarations)
 
 
-def load(file: Path, unpack_into: Path) -> Tasks:
+def load(file: Path, unpack_into: Path) -> App:
     """Imports a file, and passes on what that raises."""
     if file.suffix not in (".py", ".whl") or not file.is_file():
         raise LoadError.of(f"{file} is not a Python file or a wheel", "name an existing .py or .whl file")
-    with _collecting() as tasks:
+    with _collecting() as declared:
         if file.suffix == ".py":
             _import_file(file)
         else:
             _unpack(file, unpack_into)
             _import_wheel(unpack_into)
-    return by_name(tasks)
+    return App(declared)
 
 
 def _import_file(file: Path) -> None:

@@ -16,9 +16,10 @@ from keystead._conversions import check_count
 from keystead._failure import AttemptError, lost
 from keystead.client import Client
 from keystead.errors import InvalidRequestError, KeysteadError, UnavailableError
+from keystead.functions._declaring import SqlFunction
 from keystead.tasks import Task
 from keystead.worker._calls import Calls
-from keystead.worker._loading import by_name
+from keystead.worker._loading import App
 
 MEMBERS_SECONDS = 1.0
 """The time between two requests for the members."""
@@ -39,7 +40,7 @@ def is_final(error: KeysteadError) -> bool:
 
 
 class Worker:
-    """Serves tasks in background threads, for the length of a `with` block or of `run`. It needs the role admin.
+    """Serves tasks and SQL functions in background threads, during a `with` block or `run`. It needs the role admin.
 
     The block begins when a peer has accepted the worker and the others have been tried. Lost streams are reopened, and
     reported to the logger `keystead.worker`. A refusal that cannot pass stops the worker, and is raised by `wait` or at
@@ -47,20 +48,26 @@ class Worker:
 
     Args:
         grid: A blocking client, which must stay open.
-        tasks: Functions that are decorated with `keystead.task`.
+        tasks: What is decorated with `keystead.task`, `function`, `aggregate` or `process`.
         app: The name under which the grid keeps the tasks' names, until `Apps.remove`.
         version: A call goes to the highest connected version that has its task.
         only_endpoint: Serves only the client's endpoints, as a sidecar does, instead of every member.
     """
 
     def __init__(
-        self, grid: Client, tasks: Iterable[Task[..., Any]], *, app: str, version: int = 1, only_endpoint: bool = False
+        self,
+        grid: Client,
+        tasks: Iterable[Task[..., Any] | SqlFunction | type],
+        *,
+        app: str,
+        version: int = 1,
+        only_endpoint: bool = False,
     ) -> None:
         if not isinstance(grid, Client):
             raise InvalidRequestError("KS1001", "a worker needs a blocking client", "pass keystead.connect(...)")
         self._transport = grid._transport
-        self._tasks = by_name(tasks)
-        self._hello = pb.WorkerHello(app=app, version=check_count("version", version), tasks=list(self._tasks))
+        self._app = App(tasks)
+        self._hello = self._app.hello(app, check_count("version", version))
         self._only_endpoint = only_endpoint
         self._changed = threading.Condition()
         self._links: dict[str, _Link] = {}
@@ -206,7 +213,7 @@ class Worker:
         requests = iter(outgoing.get, None)
         link.stream = stream = self._transport.channels.converse(link.address, "Workers/Serve", requests, pb.ToWorker)
         try:
-            with Calls(self._tasks, outgoing.put) as calls:
+            with Calls(self._app, outgoing.put) as calls:
                 while not link.closed.is_set() and (message := stream.receive(None)) is not None:
                     if message.HasField("welcome"):
                         log.info("serving app %s for peer %s", self._hello.app, message.welcome.peer)

@@ -17,7 +17,7 @@ import grpc
 from keystead import _pb as pb
 from keystead._dialing import serialize
 from keystead.worker._calls import Calls
-from keystead.worker._loading import Tasks
+from keystead.worker._loading import App
 
 OPTIONS = [
     # The default is the socket's path, which is not a valid authority.
@@ -58,17 +58,17 @@ def exit_with_parent() -> None:
     threading.Thread(target=watch, name="keystead-parent", daemon=True).start()
 
 
-async def serve(tasks: Tasks, socket: str) -> NoReturn:
+async def serve(app: App, socket: str) -> NoReturn:
     """Uses asyncio, because gRPC's blocking streams wake up several times a second."""
     loop = asyncio.get_running_loop()
     outgoing: asyncio.Queue[pb.FromWorker] = asyncio.Queue()
 
     async def requests() -> AsyncIterator[pb.FromWorker]:
-        yield pb.FromWorker(hello=pb.WorkerHello(tasks=list(tasks)))
+        yield pb.FromWorker(hello=app.hello())
         while True:
             yield await outgoing.get()
 
-    calls = Calls(tasks, lambda message: loop.call_soon_threadsafe(outgoing.put_nowait, message))
+    calls = Calls(app, lambda message: loop.call_soon_threadsafe(outgoing.put_nowait, message))
     channel = grpc.aio.insecure_channel(f"unix:{quote(socket)}", OPTIONS)
     send = channel.stream_stream("/keystead.v1.Workers/Serve", serialize, pb.ToWorker.FromString)
     try:

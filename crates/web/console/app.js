@@ -7,6 +7,7 @@ import { sampleInBackground } from "./lib/history.js";
 import { stalest } from "./lib/poll.js";
 import { otherConsoles, record } from "./lib/rates.js";
 import { may, session } from "./lib/session.js";
+import { app, apps } from "./pages/apps.js";
 import { map, maps } from "./pages/maps.js";
 import { overview } from "./pages/overview.js";
 import { pipeline } from "./pages/pipeline.js";
@@ -24,6 +25,7 @@ const SECTIONS = [
   ["pipelines", "Pipelines", "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8M10.5 4H8v8h2.5"],
   ["tables", "Tables", "M2 3h12v10H2zM2 6.5h12M2 9.8h12M6 3v10"],
   ["maps", "Maps", "M2 2.5h3.5V6H2zM2 10h3.5v3.5H2zM8 4.2h6M8 11.8h6"],
+  ["apps", "Apps", "M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7"],
   ["sql", "SQL", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
@@ -55,6 +57,7 @@ function open(signal) {
   if (section === "tables" && !session.value?.sql) return withoutSql();
   if (section === "tables") return name ? tablePage(signal, name) : tables(signal);
   if (section === "maps") return name ? map(signal, name) : maps(signal);
+  if (section === "apps") return name ? app(signal, name) : apps(signal);
   return section === "sql" ? sql(signal) : message("Not found", "The console has no such page.");
 }
 

@@ -55,6 +55,16 @@ interface Edge { from: string; to: string; routing: string }
 interface PipelineReport extends Pipeline { plan: string; stages: Stage[]; edges: Edge[]; missing_partitions: number[] }
 interface Savepoint { url: string; problem: string | null; pipeline: string; purpose: string; created_ms: number; bytes: number }
 
+interface AppField { name: string; sql_type: string }
+interface AppFunction { name: string; kind: string; parameters: AppField[]; results: AppField[] }
+interface AppVersion { number: number; file_name: string; bytes: number; sha256: string; deployed_ms: number }
+interface App { name: string; active_version: number; tasks: string[]; functions: AppFunction[]; versions: AppVersion[] }
+interface AppWorker {
+  app: string; peer: string; version: number | null; problem: string; calls: number; failures: number;
+  call_micros: number; restarts: number; log: string[];
+}
+interface AppList { apps: App[]; workers: AppWorker[]; silent_peers: string[] }
+
 interface SqlStart {
   type: "start"; tag: string; columns: { name: string; type: string }[]; updating: boolean; bounded: boolean;
   job: string | null; session: string | null; last: boolean; warnings?: string[];

@@ -57,6 +57,7 @@ pub const ASSETS: &[Asset] = &[
     asset!("lib/result.js", SCRIPT),
     asset!("lib/session.js", SCRIPT),
     asset!("lib/trends.js", SCRIPT),
+    asset!("pages/apps.js", SCRIPT),
     asset!("pages/examples.js", SCRIPT),
     asset!("pages/maps.js", SCRIPT),
     asset!("pages/overview.js", SCRIPT),

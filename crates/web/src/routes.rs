@@ -91,6 +91,8 @@ routes! {
     PushRows = POST "/tables/{table}/rows" ["producer", "first", "ignore_unknown"];
     GetChanges = GET "/tables/{table}/changes" ["token", "snapshot"];
     CommitTransaction = POST "/transactions" ["as_text"];
+    ListApps = GET "/apps" [];
+    GetAppLogs = GET "/apps/{app}/logs" [];
 }
 
 impl<O> Route<O> {

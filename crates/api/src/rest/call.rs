@@ -4,6 +4,7 @@ use super::Site;
 use super::reply::{Failure, invalid};
 use crate::details::FORM_METADATA;
 use bytes::Bytes;
+use grid_proto::keystead::v1::apps_client::AppsClient;
 use grid_proto::keystead::v1::cluster_client::ClusterClient;
 use grid_proto::keystead::v1::kv_client::KvClient;
 use grid_proto::keystead::v1::pipelines_client::PipelinesClient;
@@ -52,7 +53,7 @@ macro_rules! services {
 
 impl Call {
     services!(cluster: ClusterClient, kv: KvClient, tasks: TasksClient, pipelines: PipelinesClient, sql: SqlClient, tables: TablesClient);
-    services!(transactions: TransactionsClient);
+    services!(transactions: TransactionsClient, apps: AppsClient);
 
     /// A gRPC request on behalf of the caller.
     pub(super) fn request<T>(&self, message: T) -> tonic::Request<T> {

@@ -4,6 +4,7 @@
 //! both protocols share their access checks, audit records and limits. Nothing here retries: the router deduplicates
 //! its own retries of a write. `crates/web/openapi.json` describes the operations.
 
+mod apps;
 mod call;
 mod cluster;
 mod front;
@@ -65,6 +66,8 @@ async fn run(action: Action, call: &Call) -> Reply {
         Action::Further(FurtherOperation::PushRows) => return Box::pin(tables::push(call)).await,
         Action::Further(FurtherOperation::GetChanges) => return Box::pin(tables::changes(call)).await,
         Action::Further(FurtherOperation::CommitTransaction) => return Box::pin(transactions::commit(call)).await,
+        Action::Further(FurtherOperation::ListApps) => return Box::pin(apps::list(call)).await,
+        Action::Further(FurtherOperation::GetAppLogs) => return Box::pin(apps::logs(call)).await,
         Action::Further(other) => return Err(reply::invalid(format!("{other:?} is not served")).into()),
     };
     // Boxed, so that a request's future is as large as its own operation and not as the largest.

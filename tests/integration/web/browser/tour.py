@@ -518,6 +518,44 @@ def many_tables_take_few_requests(t: Tour) -> None:
     t.sees("leaves out 22 more distant nodes")
 
 
+@contextmanager
+def an_app(t: Tour) -> Iterator[None]:
+    """Answers in place of the peer, whose workers need the Python package. That package's tests check the routes."""
+    field = {"name": MARKUP, "sql_type": "BIGINT"}
+    score = {"name": "score", "kind": "scalar", "parameters": [field], "results": [{"name": "", "sql_type": "DOUBLE"}]}
+    versions = [{"number": n, "file_name": "bank.py", "bytes": 9, "sha256": "0" * 64, "deployed_ms": 0} for n in (1, 2)]
+    app = {"name": "bank", "active_version": 1, "tasks": ["debit"], "functions": [score], "versions": versions}
+    figures = {"calls": 2000, "failures": 3, "call_micros": 3_000_000, "restarts": 4}
+    well = {"app": "bank", "peer": "n1", "version": 1, "problem": "", "log": [MARKUP, "a\u202eb"], **figures}
+    broken = {**well, "peer": "n2", "version": None, "problem": MARKUP, "calls": 0, "log": []}
+    answer = {"apps": [app], "workers": [well, broken], "silent_peers": ["n3"]}
+    routes = re.compile("/api/v1/apps(/~bank/logs)?$")
+    t.page.route(routes, lambda route: route.fulfill(json=answer))
+    yield
+    t.link("Tables").click()
+    t.page.unroute(routes)
+
+
+def apps_show_their_workers_and_logs(t: Tour) -> None:
+    t.link("Apps").click()
+    t.sees("There are no apps")
+    t.page.goto(f"{t.url}/#/apps/bank")
+    t.sees("There is no such app")
+    with an_app(t):
+        t.link("Apps").click()
+        expect(t.cells("Apps", "bank")).to_have_text(["bank", "1", "1 of 3 peers", "1", "1"])
+        t.link("bank").click()
+        none = "\N{EN DASH}"
+        well, broken = ["n1", "1", "2,000", "3", "1.5 ms", "4", none], ["n2", none, "0", "3", none, "4", MARKUP]
+        expect(t.rows("Workers").locator("td")).to_have_text(well + broken)
+        t.sees("No answer from n3")
+        functions = ["debit", "task", none, none, "score", "scalar", f"{MARKUP} BIGINT", "DOUBLE"]
+        expect(t.rows("Functions").locator("td")).to_have_text(functions)
+        expect(t.rows("Versions").locator("td:first-child")).to_have_text(["2", "1 active"])
+        expect(t.page.get_by_label("Output on n1")).to_have_text(f"{MARKUP}\naU+202Eb")
+        expect(t.page.locator("main img, main script")).to_have_count(0)
+
+
 def a_peer_without_sql_points_to_its_maps(t: Tour) -> None:
     session = {**t.api("GET", "/session"), "sql": False}
     t.page.route("**/api/v1/session", lambda route: route.fulfill(json=session))
@@ -577,6 +615,17 @@ def users_log_in_and_see_what_they_may(t: Tour) -> None:
     expect(t.rows("Stages")).to_have_count(5)
     expect(t.button("Pause")).to_have_count(0)
 
+    with t.expecting(403):
+        t.link("Apps").click()
+        t.sees("KS6004")
+        t.keystead("user", "grant", "ada", "read")
+        t.sees("There are no apps")
+    t.requests.clear()
+    with an_app(t):
+        t.page.goto(f"{t.url}/#/apps/bank")
+        t.sees("Logs need the role admin")
+    assert not [url for url in t.requests if url.endswith("/logs")]
+
 
 STEPS = [
     the_overview_shows_the_grid,
@@ -592,6 +641,7 @@ STEPS = [
     the_schema_types_quoted_names,
     names_and_sql_stay_text,
     many_tables_take_few_requests,
+    apps_show_their_workers_and_logs,
     a_peer_without_sql_points_to_its_maps,
     users_log_in_and_see_what_they_may,
 ]

@@ -54,6 +54,7 @@ fn request(path: &str, operation: &Value, folder: &str) -> (String, String) {
         ("{pipeline}", "p"),
         ("{member}", "none"),
         ("{task}", "none"),
+        ("{app}", "none"),
         ("{job}", "1"),
     ];
     let path = names.iter().fold(path.to_owned(), |path, (pattern, name)| path.replace(pattern, name));

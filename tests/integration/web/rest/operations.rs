@@ -284,6 +284,8 @@ fn cluster(http: &Http, second: &str) {
     assert!(buckets.iter().sum::<u64>() >= 25 && figures["commands"].as_u64() >= Some(25), "{figures}");
     assert_eq!(http.get("partitions").ok()["partitions"][3]["last_slot"], 16_383);
     assert_eq!(http.get("doctor").ok()["partitions"], 4);
+    assert_eq!(http.get("apps").ok()["apps"], json!([]));
+    assert_eq!(http.get("apps/none/logs").ok()["workers"], json!([]));
 
     assert_eq!(http.post("rebalance/pause", json!({ "repairs_too": true })).ok()["pause"]["repairs_too"], true);
     until("the pause is shown", || (http.get("rebalance").ok()["pause"]["by"] == "http").then_some(()));

@@ -73,8 +73,7 @@ impl Peers {
 
     /// As [`Peers::start`], with a listener for each of these protocols on every peer. They run deployed apps.
     pub(super) fn serving(protocols: Vec<Protocol>, first_port: Option<u16>) -> Result<Peers> {
-        let python = std::env::var_os(Setting::WorkerPython.variable()).unwrap_or("python3".into());
-        Peers::launch(protocols, first_port, Some(python.into()))
+        Peers::launch(protocols, first_port, worker_python())
     }
 
     fn launch(protocols: Vec<Protocol>, first_port: Option<u16>, python: Option<PathBuf>) -> Result<Peers> {
@@ -337,6 +336,12 @@ fn last_lines(log: &Path) -> String {
     let text = std::fs::read(log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
     if lines.is_empty() { "none".to_owned() } else { lines[lines.len().saturating_sub(LOG_LINES)..].join(" / ") }
+}
+
+/// The interpreter for the apps of a temporary grid. There is none if its variable is set and empty.
+pub(super) fn worker_python() -> Option<PathBuf> {
+    let program = std::env::var_os(Setting::WorkerPython.variable()).unwrap_or("python3".into());
+    (!program.is_empty()).then(|| program.into())
 }
 
 #[cfg(test)]

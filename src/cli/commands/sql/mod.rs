@@ -4,7 +4,9 @@ mod formats;
 mod results;
 mod shell;
 
+use super::apps;
 use crate::cli::args::Connection;
+use crate::cli::local::worker_python;
 use crate::cli::render::output;
 use crate::cli::render::pipe::Pipe;
 use crate::cli::security::SecurityArgs;
@@ -25,9 +27,11 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Without -e or -f it reads statements from standard input, on a terminal in a shell.
+With --local, apps run in python3, or in the interpreter that KEYSTEAD_WORKER_PYTHON names.
 
 Example:
   keystead sql --local -f examples/sql/revenue.sql
+  keystead sql --local --deploy app.py -e 'SELECT my_function(1)'
   keystead sql -e 'SELECT status, COUNT(*) FROM orders GROUP BY status' --format csv")]
 pub(crate) struct SqlArgs {
     /// Run these statements
@@ -48,6 +52,9 @@ pub(crate) struct SqlArgs {
     /// Partitions of that grid [default: one for each core, at most 12]
     #[arg(long, requires = "local")]
     partitions: Option<u32>,
+    /// First deploy this Python file or wheel on that grid; may be repeated
+    #[arg(long, value_name = "FILE", requires = "local")]
+    deploy: Vec<PathBuf>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -71,15 +78,30 @@ pub(crate) async fn sql(args: &SqlArgs, security: &SecurityArgs, out: &mut (dyn 
         return run(args, &security.connect(&args.connection).await?, script, &mut signals, out).await;
     }
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(12) as u32);
-    let grid =
-        Grid::builder().listen("127.0.0.1:0").memory().partitions(args.partitions.unwrap_or(cores)).start().await?;
+    let mut builder = Grid::builder().listen("127.0.0.1:0").memory().partitions(args.partitions.unwrap_or(cores));
+    if let Some(python) = worker_python() {
+        builder = builder.worker_python(python);
+    }
+    let grid = builder.start().await?;
     let ran = async {
         grid.wait_ready(READY_WITHIN).await?;
-        run(args, &grid.client().await?, script, &mut signals, out).await
+        let client = grid.client().await?;
+        for file in &args.deploy {
+            tokio::select! {
+                biased;
+                signal = signals.wait() => return Err(stopped_by(signal)),
+                deployed = Box::pin(apps::deploy_and_wait(&client, file)) => deployed?,
+            }
+        }
+        run(args, &client, script, &mut signals, out).await
     };
     let ran = Box::pin(ran).await;
     grid.shutdown().await;
     ran
+}
+
+fn stopped_by(signal: impl std::fmt::Display) -> Error {
+    Error::new(Code::TaskCancelled, format!("stopped by {signal}")).remedy("")
 }
 
 fn read_script(path: &Path) -> Result<String> {
@@ -134,7 +156,7 @@ async fn run(
     };
     tokio::select! {
         biased;
-        signal = signals.wait() => Err(Error::new(Code::TaskCancelled, format!("stopped by {signal}")).remedy("")),
+        signal = signals.wait() => Err(stopped_by(signal)),
         ran = pipe.while_open(Box::pin(work)) => ran,
     }
 }

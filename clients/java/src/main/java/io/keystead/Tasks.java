@@ -15,12 +15,17 @@ import io.keystead.v1.TransactionTask;
 import io.keystead.v1.TransactionsGrpc;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.regex.Pattern;
 
 /**
  * Runs the tasks that the peers have registered. It is thread-safe. A key is a String, Long, Integer or byte[]. An
  * input is null or anything that Jackson can write.
  */
 public final class Tasks {
+    /** The causes of KS1003 that a peer finds before a task commits. */
+    private static final Pattern UNCOMMITTED =
+            Pattern.compile("the (payload|key|value|result) has |the task writes more |a task reads at most ");
+
     private final Transport transport;
     private final Codec<Object> inputs;
 
@@ -44,8 +49,9 @@ public final class Tasks {
         try {
             answer = further.length == 0 ? submit(name, data, input) : commit(name, data, input, further);
         } catch (InvalidRequestException error) {
-            // It may be the result that was too large.
-            throw error.code().equals(Errors.TOO_LARGE) ? Errors.unknownOutcome(error) : error;
+            // Another size limit may have stopped the reply to a task that has committed.
+            boolean inDoubt = error.code().equals(Errors.TOO_LARGE) && !UNCOMMITTED.matcher(error.cause()).lookingAt();
+            throw inDoubt ? Errors.unknownOutcome(error) : error;
         }
         return Errors.afterWrite(() -> decode(answer, result));
     }

@@ -172,7 +172,14 @@ class WorkerTest extends OnePeer {
             var texts = context.map(name, Codec.STRING, Codec.STRING);
             int parts = Integer.parseInt(how[1]);
             return switch (how[0]) {
-                case "result" -> part.repeat(parts);
+                case "result" -> {
+                    texts.put("{a}1", "discarded");
+                    yield part.repeat(parts);
+                }
+                case "value" -> {
+                    texts.put("{a}1", part.repeat(parts));
+                    yield null;
+                }
                 case "key" -> texts.get(part.repeat(parts));
                 case "throw" -> throw new IOException(part.repeat(parts));
                 case "scan" -> texts.scan(parts).size();
@@ -183,9 +190,13 @@ class WorkerTest extends OnePeer {
             };
         });
         List.of("result", "key", "throw", "write").forEach(how -> failsWith(List.of(how, "20"), "KS4002"));
-        failsWith(List.of("result", "3"), "KS3008", "result");
-        failsWith(List.of("write", "5"), "KS3008", "writes");
-        assertEquals(6, calls.get());
+        failsWith(List.of("result", "3"), "KS1003", "result");
+        failsWith(List.of("write", "5"), "KS1003", "writes");
+        failsWith(List.of("value", "3"), "KS1003", "value");
+        failsWith(List.of(part.repeat(3)), "KS1003", "payload");
+        fails("KS1003", () -> grid.tasks()
+                .execute(name, "a", List.of("result", "3"), String.class, new Tasks.FurtherKey(name, "b")));
+        assertEquals(8, calls.get());
         assertNull(map.get("{a}1"));
         Tally.range(1, 20).forEach(number -> map.put("{a}" + number, part));
         assertEquals("20", call(List.of("scan", "20")));

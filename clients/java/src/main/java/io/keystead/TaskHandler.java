@@ -1,20 +1,16 @@
 package io.keystead;
 
+import io.keystead.functions.internal.Failures;
 import io.keystead.v1.FromWorker;
 import io.keystead.v1.Payload;
 import io.keystead.v1.TaskEffects;
 import io.keystead.v1.ValueCodec;
 import io.keystead.v1.WorkerFailure;
 import io.keystead.v1.WorkerFailureKind;
-import java.io.PrintWriter;
-import java.io.StringWriter;
 import java.lang.reflect.Type;
-import java.util.Objects;
 
 /** A task's function with the type of its payload. */
 record TaskHandler<P>(Type type, TaskFunction<P, ?> function) {
-    private static final int MAX_TEXT_CHARS = 16_384;
-
     /** Runs a call, and returns the message that ends it. */
     FromWorker run(long call, TaskState state) {
         var reply = FromWorker.newBuilder().setCall(call);
@@ -23,8 +19,8 @@ record TaskHandler<P>(Type type, TaskFunction<P, ?> function) {
             try {
                 payload = decode(state.task.getPayload());
             } catch (KeysteadException error) {
-                return reply.setFailure(
-                        failure(WorkerFailureKind.WORKER_FAILURE_KIND_PAYLOAD, error.code(), error.cause())).build();
+                var kind = WorkerFailureKind.WORKER_FAILURE_KIND_PAYLOAD;
+                return reply.setFailure(Failures.of(kind, error.code(), error.cause())).build();
             }
             FromWorker message = reply.setEffects(effects(state, payload)).build();
             WorkerStream.requireFit(message.getSerializedSize());
@@ -60,27 +56,11 @@ record TaskHandler<P>(Type type, TaskFunction<P, ?> function) {
 
     private static WorkerFailure.Builder describe(Throwable error, TaskState state) {
         if (error instanceof TaskRefusal refusal) {
-            return failure(WorkerFailureKind.WORKER_FAILURE_KIND_APPLICATION, refusal.code(), refusal.getMessage());
+            return Failures.of(WorkerFailureKind.WORKER_FAILURE_KIND_APPLICATION, refusal.code(), refusal.getMessage());
         }
         if (error instanceof KeysteadException read && state.isReadError(read)) {
-            return failure(WorkerFailureKind.WORKER_FAILURE_KIND_READ, read.code(), read.cause());
+            return Failures.of(WorkerFailureKind.WORKER_FAILURE_KIND_READ, read.code(), read.cause());
         }
-        StringWriter trace = new StringWriter();
-        error.printStackTrace(new PrintWriter(trace));
-        // The peer keeps little of a trace, and already has the type and the message that it starts with.
-        String head = error + System.lineSeparator();
-        String frames = trace.toString().substring(trace.toString().startsWith(head) ? head.length() : 0);
-        String name = error.getClass().getName();
-        return failure(WorkerFailureKind.WORKER_FAILURE_KIND_UNSPECIFIED, name, error.getMessage())
-                .setTrace(cut(frames));
-    }
-
-    private static WorkerFailure.Builder failure(WorkerFailureKind kind, String code, String message) {
-        return WorkerFailure.newBuilder().setKind(kind).setCode(cut(code))
-                .setMessage(cut(Objects.requireNonNullElse(message, "")));
-    }
-
-    private static String cut(String text) {
-        return text.substring(0, Math.min(text.length(), MAX_TEXT_CHARS));
+        return Failures.uncaught(error);
     }
 }

@@ -4,7 +4,6 @@ import io.keystead.v1.ClusterGrpc;
 import io.keystead.v1.Member;
 import io.keystead.v1.MemberState;
 import io.keystead.v1.MembersRequest;
-import io.keystead.v1.WorkerHello;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -17,15 +16,14 @@ import java.util.concurrent.CountDownLatch;
 import java.util.function.Predicate;
 
 /**
- * Runs an app's tasks for a grid's peers, and reconnects to them until it is closed or refused. It holds no state.
- * Its threads do not keep the JVM alive; {@link #await} does.
+ * Runs an app's tasks and SQL functions for a grid's peers, and reconnects to them until it is closed or refused.
+ * It holds no state. Its threads do not keep the JVM alive; {@link #await} does.
  */
 public final class Worker implements AutoCloseable {
     private static final int MEMBERS_PAUSE_MS = 500;
     private static final int START_PAUSE_MS = 10;
 
-    private final WorkerHello hello;
-    private final Map<String, TaskHandler<?>> tasks;
+    private final WorkerApp app;
     private final List<String> endpoints;
     private final Predicate<String> isSafe;
     private final Transport transport;
@@ -36,15 +34,14 @@ public final class Worker implements AutoCloseable {
     private KeysteadException failure;
     private boolean started;
 
-    private Worker(WorkerHello hello, Map<String, TaskHandler<?>> tasks, ClientBuilder settings) {
-        this.hello = hello;
-        this.tasks = tasks;
+    private Worker(WorkerApp app, ClientBuilder settings) {
+        this.app = app;
         this.endpoints = settings.addresses();
         this.isSafe = settings.safeAddresses();
         this.transport = settings.open();
     }
 
-    /** Begins a worker of an app, which is a named set of tasks. */
+    /** Begins a worker of an app, which is a named set of tasks and SQL functions. */
     public static WorkerBuilder builder(String app) {
         return new WorkerBuilder(app);
     }
@@ -67,8 +64,8 @@ public final class Worker implements AutoCloseable {
         transport.connection().close();
     }
 
-    static Worker start(WorkerHello hello, Map<String, TaskHandler<?>> tasks, ClientBuilder settings) {
-        Worker worker = new Worker(hello, tasks, settings);
+    static Worker start(WorkerApp app, ClientBuilder settings) {
+        Worker worker = new Worker(app, settings);
         try {
             if (settings.discovers()) {
                 worker.spawn(worker::followMembers);
@@ -139,7 +136,7 @@ public final class Worker implements AutoCloseable {
         if (!isSafe.test(peer)) {
             throw ClientBuilder.plaintext(peer);
         }
-        var link = new WorkerLink(peer, threads -> new WorkerStream(transport.channels(), peer, hello, tasks, threads));
+        var link = new WorkerLink(peer, threads -> new WorkerStream(transport.channels(), peer, app, threads));
         spawn(link::serve);
         return link;
     }

@@ -8,8 +8,6 @@ import io.keystead.v1.FromWorker;
 import io.keystead.v1.TaskEntries;
 import io.keystead.v1.TaskRead;
 import io.keystead.v1.ToWorker;
-import io.keystead.v1.WorkerHello;
-import io.keystead.v1.WorkerTask;
 import io.keystead.v1.WorkersGrpc;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -18,16 +16,18 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
 
 /** One stream of the worker protocol, with its open calls. The listener runs on gRPC's threads, and never waits. */
 final class WorkerStream extends ClientCall.Listener<ToWorker> {
     static final int MAX_CALLS = 32;
     private static final int MAX_SENT_BYTES = 4 << 20;
-    private static final int MAX_RECEIVED_BYTES = 16 << 20;
+    /** The largest call with its envelope. */
+    private static final int MAX_RECEIVED_BYTES = (16 << 20) + 64;
     private static final int WELCOME_MS = 30_000;
 
     private final String address;
-    private final Map<String, TaskHandler<?>> tasks;
+    private final WorkerApp app;
     private final Executor threads;
     private final ClientCall<FromWorker, ToWorker> stream;
     private final CompletableFuture<Boolean> welcome = new CompletableFuture<>();
@@ -35,16 +35,15 @@ final class WorkerStream extends ClientCall.Listener<ToWorker> {
     private final Map<Long, CompletableFuture<TaskEntries>> reads = new HashMap<>();
     private final Set<Thread> running = new HashSet<>();
 
-    WorkerStream(
-            Channels channels, String address, WorkerHello hello, Map<String, TaskHandler<?>> tasks, Executor threads) {
+    WorkerStream(Channels channels, String address, WorkerApp app, Executor threads) {
         this.address = address;
-        this.tasks = tasks;
+        this.app = app;
         this.threads = threads;
         var options = CallOptions.DEFAULT.withMaxInboundMessageSize(MAX_RECEIVED_BYTES);
         stream = channels.newCall(address, WorkersGrpc.getServeMethod(), options);
         stream.start(this, channels.metadata());
         stream.request(MAX_CALLS);
-        send(FromWorker.newBuilder().setHello(hello).build());
+        send(FromWorker.newBuilder().setHello(app.hello()).build());
     }
 
     /** A larger message would end the stream, with all its calls. */
@@ -76,12 +75,18 @@ final class WorkerStream extends ClientCall.Listener<ToWorker> {
 
     @Override
     public void onMessage(ToWorker message) {
+        long call = message.getCall();
         if (message.hasWelcome()) {
             welcome.complete(true);
         } else if (message.hasTask()) {
-            threads.execute(() -> run(message.getCall(), message.getTask()));
+            var task = message.getTask();
+            threads.execute(() -> run(() ->
+                    app.tasks().get(task.getName()).run(call, new TaskState(task, request -> read(call, request)))));
+        } else if (message.hasFunction()) {
+            var function = message.getFunction();
+            threads.execute(() -> run(() -> app.functions().get(function.getName()).run(call, function, end::isDone)));
         } else if (message.hasEntries()) {
-            answer(message.getCall(), message.getEntries());
+            answer(call, message.getEntries());
         }
         stream.request(1);
     }
@@ -101,7 +106,7 @@ final class WorkerStream extends ClientCall.Listener<ToWorker> {
         return true;
     }
 
-    private void run(long call, WorkerTask task) {
+    private void run(Supplier<FromWorker> call) {
         synchronized (this) {
             if (end.isDone()) {
                 return;
@@ -109,7 +114,7 @@ final class WorkerStream extends ClientCall.Listener<ToWorker> {
             running.add(Thread.currentThread());
         }
         try {
-            send(tasks.get(task.getName()).run(call, new TaskState(task, request -> read(call, request))));
+            send(call.get());
         } finally {
             synchronized (this) {
                 running.remove(Thread.currentThread());

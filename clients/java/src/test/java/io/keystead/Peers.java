@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.File;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.io.UncheckedIOException;
@@ -27,6 +28,7 @@ import java.util.stream.Stream;
 /** Real peers as child processes, numbered from 0. The variable KEYSTEAD names the binary. */
 final class Peers implements AutoCloseable {
     static final Duration TIMEOUT = Duration.ofSeconds(120);
+    static final String ADD_OPENS = "--add-opens=java.base/java.nio=ALL-UNNAMED";
     private static final String BINARY = System.getenv().getOrDefault("KEYSTEAD", "");
 
     final List<String> addresses = new ArrayList<>();
@@ -81,10 +83,20 @@ final class Peers implements AutoCloseable {
     }
 
     static ProcessBuilder process(String program, List<String> arguments) {
-        var builder = new ProcessBuilder(Stream.concat(Stream.of(program), arguments.stream()).toList());
+        var builder = new ProcessBuilder(Stream.concat(Stream.of(program), arguments.stream()).toArray(String[]::new));
         // The developer's own endpoint and credentials must not reach the tests.
         builder.environment().keySet().removeIf(name -> name.startsWith("KEYSTEAD_"));
         return builder;
+    }
+
+    /** A JVM with the tests' class path, except for the jars whose names start with {@code without}, if not null. */
+    static ProcessBuilder java(String without, String... arguments) {
+        String classPath = Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
+                .filter(entry -> without == null || !new File(entry).getName().startsWith(without))
+                .collect(Collectors.joining(File.pathSeparator));
+        var options = Stream.of("-ea", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classPath);
+        return process(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                Stream.concat(options, Stream.of(arguments)).toList());
     }
 
     static String run(String input, List<String> arguments) {

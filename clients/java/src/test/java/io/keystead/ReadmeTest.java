@@ -15,18 +15,27 @@ import org.junit.jupiter.api.io.TempDir;
 @EnabledIf("io.keystead.Peers#haveSql")
 class ReadmeTest extends OnePeer {
     @Test
-    void theExamplesCompileAndRun(@TempDir Path directory) throws IOException {
+    void theExamplesCompileAndRunWithoutArrow(@TempDir Path directory) throws IOException {
+        run("README.md", "import java.time.Duration; import java.util.Map;", Peers.java("arrow-"), directory);
+        assertEquals("900", peers.command("get", "counts", "revenue"));
+    }
+
+    @Test
+    void theExamplesOfFunctionsCompileAndRun(@TempDir Path directory) throws IOException {
+        String imports = "import io.keystead.functions.*; import java.time.*; import java.util.List;"
+                + "import java.util.stream.Stream; import java.util.concurrent.CompletableFuture;";
+        run("FUNCTIONS.md", imports, Peers.java(null, Peers.ADD_OPENS), directory);
+    }
+
+    private void run(String page, String imports, ProcessBuilder java, Path directory) throws IOException {
         List<String> blocks = Pattern.compile("```java( no-run)?\n(.*?)```", Pattern.DOTALL)
-                .matcher(Files.readString(Path.of("README.md"))).results()
+                .matcher(Files.readString(Path.of(page))).results()
                 .map(block -> block.group(1) == null ? block.group(2) : "if (false) {" + block.group(2) + "}").toList();
         assertFalse(blocks.isEmpty());
-        Path source = Files.writeString(directory.resolve("Readme.java"),
-                "import io.keystead.*; import java.time.Duration; import java.util.Map;\n"
+        Path source = Files.writeString(directory.resolve("Readme.java"), "import io.keystead.*;" + imports
                 + "class Readme { public static void main(String[] arguments) {\n" + String.join("", blocks) + "}}");
-        var java = Peers.process(Path.of(System.getProperty("java.home"), "bin", "java").toString(), List.of(
-                "-ea", "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"), source.toString()));
+        java.command().add(source.toString());
         java.environment().put("KEYSTEAD_ENDPOINT", peers.endpoints());
         Peers.output(java, "");
-        assertEquals("900", peers.command("get", "counts", "revenue"));
     }
 }

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import java.io.IOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
@@ -73,6 +74,35 @@ class WorkerFailoverTest {
     }
 
     @Test
+    @EnabledIf("io.keystead.Peers#haveSql")
+    void theExamplesAlertsAreExactThroughKillsAJoinAndAnUpgrade(@TempDir Path directory) throws IOException {
+        try (Peers peers = new Peers(directory, 3); var grid = peers.client().connect()) {
+            Process first = startFraud(peers.endpoints(), 1);
+            grid.sql(Files.readString(Path.of("../../examples/java/fraud.sql")));
+            Payments payments = new Payments(grid);
+            payments.awaitAlerts();
+
+            first.destroyForcibly().onExit().join();
+            Process restarted = startFraud(peers.addresses.get(0), 1);
+            payments.awaitAlerts();
+            peers.kill(0);
+            payments.awaitAlerts();
+
+            peers.add();
+            List<String> live = List.of("n1", "n2", "n3");
+            Peers.eventually(() -> served(peers, "fraud", 1).equals(live));
+            startFraud(peers.endpoints(), 2);
+            Peers.eventually(() -> served(peers, "fraud", 2).equals(live));
+            peers.command("remove", "n0");
+            payments.awaitAlerts();
+            assertTrue(restarted.isAlive());
+            restarted.destroyForcibly().onExit().join();
+            payments.awaitAlerts();
+            payments.stopAndCheck();
+        }
+    }
+
+    @Test
     void aSidecarServesOnlyItsPeerAlsoAfterARestart(@TempDir Path directory) {
         try (Peers peers = new Peers(directory, 3)) {
             Worker worker = Worker.builder("side").task("idle", Void.class, (context, nothing) -> null)
@@ -86,13 +116,19 @@ class WorkerFailoverTest {
     }
 
     private Process startBank(String endpoints, int version) throws IOException {
-        var java = Peers.process(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
-                List.of("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"),
-                        "../../examples/java/Bank.java", Integer.toString(version)));
+        return start(Peers.java("arrow-", "../../examples/java/Bank.java"), "bank", endpoints, version);
+    }
+
+    private Process startFraud(String endpoints, int version) throws IOException {
+        return start(Peers.java(null, Peers.ADD_OPENS, "../../examples/java/Fraud.java"), "fraud", endpoints, version);
+    }
+
+    private Process start(ProcessBuilder java, String app, String endpoints, int version) throws IOException {
+        java.command().add(Integer.toString(version));
         java.environment().put("KEYSTEAD_ENDPOINT", endpoints);
         Process process = java.redirectError(ProcessBuilder.Redirect.INHERIT).start();
         processes.add(process);
-        assertEquals("bank is serving version " + version, process.inputReader().readLine());
+        assertEquals(app + " is serving version " + version, process.inputReader().readLine());
         return process;
     }
 

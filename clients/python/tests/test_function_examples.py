@@ -98,7 +98,7 @@ def test_the_fraud_rule(hosts: Peers, grid: Client, capsys: pytest.CaptureFixtur
         if amount == "0.25":
             probed[card] = time
         elif amount == "500" and card in probed:
-            if time - probed.pop(card) < timedelta(minutes=1):
+            if time - probed.pop(card) <= timedelta(minutes=1):  # A row precedes a timer of its own time.
                 expected.append((card, Decimal("0.25"), 500, time))
             else:
                 expired += 1

@@ -317,6 +317,7 @@ def test_the_harness_has_a_clock_updates_and_limits() -> None:
         lambda ctx: ctx.map("m", int, list[int]).setdefault(1, []).append(1),
         lambda ctx: ctx.value("v", dict[int, int]).set(defaultdict(int)),
         lambda ctx: ctx.value("v", list[str]).set([Decimal(1)]),
+        lambda ctx: ctx.value("v", list).set([(1, "a")]),
     ],
 )
 def test_a_mistake_with_state_is_not_silent(mistake: Callable[[ProcessContext], object]) -> None:
@@ -329,5 +330,5 @@ def test_values_that_do_not_equal_their_copies_can_be_stored() -> None:
     class Odd:
         numbers: dict[str, list[float]]
 
-    job = after(lambda ctx: ctx.value("v", Odd).set(Odd({"a": (float("nan"), 2**60 + 1)})))
+    job = after(lambda ctx: ctx.value("v", Odd).set(Odd({"a": [float("nan"), 2**60 + 1]})))
     assert job.state(0).value("v", Odd).get().numbers["a"][1] == 2.0**60

@@ -48,7 +48,7 @@ class Codec:
         if attributes and type(copy) is type(value):
             for name, attribute in attributes.items():
                 if not _is_same(attribute, getattr(copy, name, msgspec.UNSET)):
-                    remedy = "make it a field of its value's type that `__post_init__` does not change"
+                    remedy = "make it a field with a full hint, such as set[date], and change it in no `__post_init__`"
                     raise TypeError(f"`{name}` would not be stored as it is in {self._what}: {remedy}")
         elif not _is_same(value, copy):  # Some types share an encoding, such as str and Decimal.
             raise misfit(value, f"{self._what} of type {self._name}")
@@ -62,14 +62,14 @@ class Codec:
 
 
 def _is_same(value: Any, copy: Any) -> bool:
-    """As `==`, but also true for NaN, for a tuple and its list, and for classes without equality."""
+    """As `==`, but also true for NaN, for numpy's values, and for classes without equality."""
     try:
         if value == copy:
             return True
     except ValueError:  # It holds a numpy array.
         pass
     value = from_numpy(value)
-    if isinstance(copy, (list, tuple)) and isinstance(value, (list, tuple)):
+    if any(isinstance(copy, it) and isinstance(value, it) for it in (list, tuple)):
         return len(value) == len(copy) and all(map(_is_same, value, copy))
     if isinstance(copy, dict) and isinstance(value, dict):
         return _is_same(list(value.items()), list(copy.items()))

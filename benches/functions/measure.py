@@ -17,8 +17,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-KEYS = 10_000
-SAMPLE = 1_000
+KEYS = int(os.environ.get("KEYS", "10000"))
+SAMPLE = min(KEYS, 1_000)
 MIN_ROWS = 20
 LAST_ID = 10**15 - 1
 PARALLELISM = 2

@@ -92,7 +92,7 @@ pub(crate) enum Command {
     Jobs(Remote<args::JobsArgs>),
     /// Cancel a submission by its id
     Cancel(Remote<args::CancelArgs>),
-    /// Store a Python file or wheel in the grid; every peer then runs its tasks
+    /// Store a Python file or wheel in the grid; every peer then runs its functions
     Deploy(Remote<apps::DeployArgs>),
     /// List, roll back and remove apps, and show their workers' output
     #[command(after_help = "Example:\n  keystead app list")]

@@ -1,10 +1,12 @@
 """SQL functions on real peers. Most are compared with built-in expressions."""
 
+import json
 import re
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 
@@ -277,3 +279,91 @@ def test_create_function_adds_a_name(db: Client, name: str) -> None:
     for script, text in [(f"SELECT {name}(1)", name), ("CREATE FUNCTION f AS 'function_probes.absent'", "absent")]:
         with pytest.raises(keystead.KeysteadError, match=f"(?i){text}"):
             db.sql(script)
+
+
+@slow
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT COUNT(*), SUM({v}) FROM TUMBLE(TABLE {t}, DESCRIPTOR(ts), INTERVAL '10' SECOND)"
+        " GROUP BY window_start, window_end",
+        "SELECT SUM({v}) OVER (ORDER BY ts) FROM {t}",
+    ],
+)
+def test_a_call_does_not_change_which_rows_are_late(db: Client, name: str, tmp_path: Path, query: str) -> None:
+    (tmp_path / "t.csv").write_text("".join(f"{v},2020-01-01 00:00:{v:02}\n" for v in (1, 4, 25, 2, 3, 26)))
+    db.sql(f"CREATE TABLE {name} (v INT, {TIMED}) {file_options(tmp_path / 't.csv', 'csv')}")
+    own, built_in = (list(db.sql(query.format(t=name, v=v))) for v in ("twice(v)", "2 * v"))
+    assert own == built_in and len(own) in (2, 4)
+
+
+def file_options(path: Path, format: str) -> str:
+    return f"WITH ('connector' = 'filesystem', 'path' = '{path}', 'format' = '{format}')"
+
+
+@slow
+@pytest.mark.parametrize("key", ["", "PRIMARY KEY NOT ENFORCED"])
+def test_a_call_keeps_the_order_of_a_rows_changes(db: Client, name: str, tmp_path: Path, key: str) -> None:
+    rows = [None, *({"id": 1, "v": v} for v in range(9))]
+    changes = ({"op": "u" if old else "c", "before": old, "after": new} for old, new in pairwise(rows))
+    (tmp_path / "t.json").write_text("\n".join(map(json.dumps, changes)))
+    db.sql(f"CREATE TABLE {name} (id INT {key}, v INT) {file_options(tmp_path / 't.json', 'debezium-json')}")
+    query = "SELECT * FROM balance((SELECT {} AS v FROM {}), 1)"
+    own, built_in = (list(db.sql(query.format(v, name))) for v in ("twice(v)", "2 * v"))
+    assert own == built_in and len(own) > 8
+
+
+@slow
+def test_a_tables_results_outlive_the_time_to_live(db: Client, name: str, tmp_path: Path) -> None:
+    source = "import random\n@keystead.function\ndef noise(v: int) -> float: return random.random()"
+    deploy(db, tmp_path / f"{name}.py", source)
+    db.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY); INSERT INTO {name} VALUES (1), (2)")
+    db.sql(f"SET 'table.exec.state.ttl' = '1 ms'; CREATE MATERIALIZED VIEW {name}_v AS SELECT noise(id) r FROM {name}")
+    assert db.sql(f"DELETE FROM {name} WHERE id = 1; FLUSH; SELECT COUNT(*) FROM {name}_v").fetchall() == [(1,)]
+
+
+@slow
+def test_a_result_that_cannot_be_stored_is_a_dead_letter(db: Client, name: str) -> None:
+    db.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY); INSERT INTO {name} VALUES (1), (300000)")
+    query = f"SELECT id FROM {name}, LATERAL TABLE(below(id)) WHERE f0 = 0"
+    assert db.sql(view(db, f"{name}_v", query, "dead-letter")).fetchall() == [(1,)]
+
+
+@slow
+def test_a_call_that_fails_for_the_delete_of_an_unseen_row_is_reported(db: Client, name: str, tmp_path: Path) -> None:
+    deploy(db, tmp_path / f"{name}.py", "@keystead.function\ndef inverse(v: int) -> float: return 1 / v")
+    (tmp_path / "t.json").write_text('{"op": "d", "before": {"v": 0}}')
+    db.sql(f"CREATE TABLE {name} (v INT) {file_options(tmp_path / 't.json', 'debezium-json')}")
+    sink = "CREATE TEMPORARY TABLE sink (v DOUBLE) WITH ('connector' = 'print'); SET 'table.dml-sync' = 'true'"
+    with pytest.raises(keystead.KeysteadError, match="ZeroDivisionError"):
+        db.sql(f"{sink}; INSERT INTO sink SELECT inverse(v) FROM {name}")
+
+
+@slow
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("SELECT halves(5).f1, (halves(5)).f0, MAP['a', halves(7)]['a'].f0", [(1, 2, 3)]),
+        ("SELECT * FROM balance(TABLE (SELECT 3 AS v), 2, DEFAULT, 'uid')", [(6,)]),
+        ("SELECT below(1)", "returns rows"),
+        ("SELECT * FROM absent(TABLE (SELECT 1))", "no table function `absent`.*deploy"),
+        ("SELECT * FROM balance((SELECT 1 v) PARTITION BY v, (SELECT 1 v) PARTITION BY v)", "UNION ALL"),
+    ],
+)
+def test_other_spellings(db: Client, name: str, query: str, expected: list | str) -> None:
+    @keystead.function
+    def halves(v: int) -> tuple[int, int]:
+        return divmod(v, 2)
+
+    with Worker(db, [halves], app=name):
+        if isinstance(expected, list):
+            assert list(db.sql(query)) == expected
+        else:
+            with pytest.raises(keystead.KeysteadError, match=expected):
+                db.sql(query)
+
+
+@slow
+def test_a_files_extension_may_be_in_capitals(hosts: Peers, db: Client, name: str, tmp_path: Path) -> None:
+    (tmp_path / f"{name}.PY").write_text("import keystead\n@keystead.function\ndef one() -> int: return 1")
+    assert "functions: one" in hosts.command("deploy", str(tmp_path / f"{name}.PY"))

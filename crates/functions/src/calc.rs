@@ -3,7 +3,7 @@
 //! A function may answer differently the next time, so over updating input the stage stores each row's outcome until
 //! the row is retracted. Equal rows share one.
 
-use crate::callee::{Transport, reject, stopping};
+use crate::callee::{MAX_STATE_BYTES, Transport, reject, stopping};
 use crate::pace::{self, FULL_BYTES, Pace, STEP_TIME};
 use crate::scalar::{Failures, collecting};
 use arrow::array::{ArrayRef, NullArray};
@@ -15,7 +15,7 @@ use keystead_sql_exec::expr::{Expr, RowEvaluator};
 use keystead_sql_exec::functions::Functions;
 use keystead_sql_exec::operators::state::{Key, KeyState, Keyed, Place, damaged, take_count};
 use keystead_sql_exec::operators::{Built, Change, Changes, RowOperator, adds};
-use keystead_sql_exec::plan::{Node, Op, Plan};
+use keystead_sql_exec::plan::{Node, Op, Plan, order_key};
 use keystead_stream::engine::{Context, ErrorPolicy, Kind, Scope, Timer, varint};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::collections::BTreeSet;
@@ -44,14 +44,34 @@ pub(crate) fn build(transport: Arc<dyn Transport>, plan: &Plan, node: &Node, fun
         stops: plan.on_error != ErrorPolicy::DeadLetter,
         pace: Pace::default(),
     });
-    let (is_updating, ttl_ms) = (input.updating, plan.state_ttl_ms.filter(|ttl| *ttl > 0));
+    let (is_updating, ttl_ms) = (input.updating, plan.state_ttl_ms.filter(|ttl| *ttl > 0 && expires(plan, input)));
     let create = move || -> Box<dyn RowOperator> {
         let (shape, memos) = (shape.clone(), is_updating.then(|| Keyed::new(ttl_ms)));
         Box::new(Calc { shape, memos, waiting: Vec::new(), most: 0, bytes: 0, spent: Duration::ZERO })
     };
     let states = ["keys", "rows"].into_iter().filter(|_| is_updating).map(|name| (name, "sql-call/1".to_owned()));
-    let key = input.unique_key.clone().filter(|_| is_updating).unwrap_or_default();
+    let key = if is_updating { order_key(&plan.nodes, node.inputs[0]) } else { Vec::new() };
     Ok(Built { keys: vec![key], states: states.collect(), create: Arc::new(create) })
+}
+
+/// Whether a row is never retracted once the time to live has passed since it was last sent.
+fn expires(plan: &Plan, node: &Node) -> bool {
+    match node.op {
+        Op::Calc { .. } | Op::Unnest { .. } => expires(plan, &plan.nodes[node.inputs[0]]),
+        Op::Group(_) => true,
+        _ => false,
+    }
+}
+
+/// Fails a row whose values would not fit into its memo.
+fn storable(values: Option<Row>) -> Outcome {
+    let mut bytes = Vec::new();
+    codec::put_row(&mut bytes, values.as_deref().unwrap_or_default());
+    if bytes.len() > MAX_STATE_BYTES {
+        let cause = format!("the results for one row with updates exceed {MAX_STATE_BYTES} bytes");
+        return Err(Error::new(ErrorKind::TooLarge, cause).with_remedy("return less, or read an append-only table"));
+    }
+    Ok(values)
 }
 
 struct Shape {
@@ -64,6 +84,7 @@ struct Shape {
     computed: Vec<RowEvaluator>,
     /// By output column: the input column that it is, or else the next computed value.
     copied: Vec<Option<usize>>,
+    /// Whether the first error ends the job, so that its row need not be found.
     stops: bool,
     pace: Pace,
 }
@@ -87,15 +108,13 @@ impl Shape {
 
     fn evaluate(&self, rows: &[&Waiting], outcomes: &mut Vec<Outcome>) -> Result<()> {
         let evaluate = || Budget::new(MAX_RESULT_BYTES).run(|| self.columns(rows));
-        // Then the first error ends the job, whichever row it is about.
-        let stops = self.stops && rows.iter().all(|row| adds(row.kind));
-        let (evaluated, mut failures) = if stops { (evaluate(), Failures::new()) } else { collecting(evaluate) };
+        let (evaluated, mut failures) = if self.stops { (evaluate(), Failures::new()) } else { collecting(evaluate) };
         match evaluated {
             Ok((passed, mut columns)) => outcomes.extend((0..rows.len()).map(|row| {
                 let values = || columns.iter_mut().map(|column| std::mem::take(&mut column[row])).collect();
                 failures.remove(&row).map_or_else(|| Ok(passed.value(row).then(values)), Err)
             })),
-            Err(error) if !error.is_about_one_event() || stops && error.kind() != ErrorKind::TooLarge => {
+            Err(error) if !error.is_about_one_event() || self.stops && error.kind() != ErrorKind::TooLarge => {
                 return Err(stopping(error));
             }
             Err(error) if rows.len() <= 1 => outcomes.push(Err(failures.remove(&0).unwrap_or(error))),
@@ -166,6 +185,7 @@ impl KeyState for Memo {
 struct Waiting {
     kind: Kind,
     time: Timestamp,
+    split_watermark: Timestamp,
     row: Row,
     /// The slot, key and hash of its memo.
     memo: Option<(u16, Key, [u8; 16])>,
@@ -194,19 +214,20 @@ impl Calc {
         }
         (self.spent, self.bytes) = (self.spent + began.elapsed(), 0);
         let (mut outcomes, mut before) = (outcomes.into_iter(), None);
-        for Waiting { kind, time, row, memo, is_known } in self.waiting.drain(..) {
+        for Waiting { kind, time, split_watermark, row, memo, is_known } in self.waiting.drain(..) {
             let mut outcome = if is_known { None } else { outcomes.next() };
             if let Some(((slot, key, hash), memos)) = memo.zip(self.memos.as_mut()) {
                 let memo = memos.entry(&(), cx, Scope { slot, key: &key }, &hash)?;
                 memo.copies = memo.copies.saturating_add_signed(if adds(kind) { 1 } else { -1 });
-                memo.outcome = outcome.or(memo.outcome.take());
+                memo.outcome = outcome.map(|outcome| outcome.and_then(storable)).or(memo.outcome.take());
                 outcome = memo.outcome.clone();
             }
             let output = match outcome.ok_or_else(damaged)? {
                 Ok(values) => values.map(|values| (time, shape.output(&row, values))),
-                Err(error) if adds(kind) => reject(cx, error, &row, &shape.input).map(|()| None)?,
+                Err(error) if adds(kind) || !is_known => reject(cx, error, &row, &shape.input).map(|()| None)?,
                 Err(_) => None,
             };
+            out.relay(split_watermark);
             match kind {
                 Kind::UpdateBefore => before = output,
                 Kind::Delete => emit(out, output, None),
@@ -229,7 +250,7 @@ fn emit(out: &mut Changes, old: Option<(Timestamp, Row)>, new: Option<(Timestamp
 
 impl RowOperator for Calc {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
-        let (&Change { kind, time, scope, row, .. }, shape) = (change, &self.shape);
+        let (&Change { kind, time, split_watermark, scope, row, .. }, shape) = (change, &self.shape);
         if self.waiting.is_empty() {
             if self.spent > STEP_TIME {
                 cx.continue_in_next_step();
@@ -238,7 +259,7 @@ impl RowOperator for Calc {
             self.most =
                 shape.pace.rows(shape.called.iter().map(|it| shape.transport.concurrency(it)).max().unwrap_or(0));
         }
-        let mut waiting = Waiting { kind, time, row: row.to_vec(), memo: None, is_known: false };
+        let mut waiting = Waiting { kind, time, split_watermark, row: row.to_vec(), memo: None, is_known: false };
         if let Some(memos) = &mut self.memos {
             let hash = codec::hash_row(row);
             let memo = memos.entry(&(), cx, scope, &hash)?;

@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 /// Half of what the protocol allows. The rest is for state.
 const MAX_ARGUMENT_BYTES: usize = 8 << 20;
-const MAX_STATE_BYTES: usize = 1_000_000;
+pub(crate) const MAX_STATE_BYTES: usize = 1_000_000;
 const MAX_PACES: usize = 4_096;
-/// A lost worker may have run out of memory, but hardly because of so few rows.
+/// A lost worker may have run out of memory, but a call of this size is unlikely to be the cause.
 const HARMLESS_ROWS: usize = 256;
 
 pub enum Fault {
@@ -165,8 +165,8 @@ fn with_kind(kind: ErrorKind, error: &Error) -> Error {
 
 /// Stops the job at once. The runtime would first repeat the calls, to find the row.
 pub(crate) fn stopping(error: Error) -> Error {
-    const REMEDY: &str = "correct the function and run `keystead pipeline resume`, \
-        or start the job with 'pipeline.on-error' = 'dead-letter'";
+    const REMEDY: &str = "correct the function or the row, and resume or create the job again; \
+        with 'pipeline.on-error' = 'dead-letter' a job sets such rows aside";
     match error.is_about_one_event() {
         true if error.remedy().is_empty() => with_kind(ErrorKind::Fatal, &error).with_remedy(REMEDY),
         true => with_kind(ErrorKind::Fatal, &error),

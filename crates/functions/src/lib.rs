@@ -14,5 +14,7 @@ mod callee;
 mod pace;
 mod process;
 mod scalar;
+#[cfg(test)]
+mod tests;
 
 pub use callee::{Calls, Fault, Transport};

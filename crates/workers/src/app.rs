@@ -15,7 +15,7 @@ use std::time::Duration;
 const MAX_WORKERS: usize = 64;
 const LOG_LINES: usize = 200;
 /// Longer than a job waits between two attempts.
-const MISS_REPORTED_FOR: Duration = Duration::from_secs(60);
+pub(crate) const MISS_REPORTED_FOR: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub(crate) struct LocalApp {

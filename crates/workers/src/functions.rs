@@ -59,6 +59,7 @@ impl Hub {
     ) -> Result<v1::FunctionReply> {
         let (name, view, needed) = (&wanted.name, self.node()?.directory.view(), contract(wanted));
         let Some((app, _)) = view.extensions.apps.function(name) else {
+            *self.orphan.lock() = Some((name.clone(), Instant::now()));
             return Err(Error::new(Code::NotReady, format!("no worker: no app has the function {name}"))
                 .remedy("deploy its app, or roll that back"));
         };

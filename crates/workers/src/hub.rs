@@ -1,6 +1,6 @@
 //! Connects a peer to its workers.
 
-use crate::app::LocalApp;
+use crate::app::{LocalApp, MISS_REPORTED_FOR};
 use crate::functions::Checker;
 use crate::link::unavailable;
 use crate::{deployed, service, tasks};
@@ -41,14 +41,16 @@ pub struct Hub {
     compiled: OnceLock<Vec<String>>,
     /// Set if the peer has SQL.
     pub sql: OnceLock<Checker>,
+    /// The last SQL function that was called although no app had it.
+    pub(crate) orphan: Mutex<Option<(String, clock::Instant)>>,
     node: OnceLock<Weak<Node>>,
     apps: Mutex<BTreeMap<String, Arc<LocalApp>>>,
 }
 
 impl Hub {
     pub fn new(options: Options, limits: Limits) -> Arc<Self> {
-        let (compiled, sql, node, apps) = Default::default();
-        Arc::new(Hub { options, limits, compiled, sql, node, apps })
+        let (compiled, sql, orphan, node, apps) = Default::default();
+        Arc::new(Hub { options, limits, compiled, sql, orphan, node, apps })
     }
 
     /// Takes the tasks that a complete registry does not have.
@@ -115,7 +117,15 @@ impl Hub {
             log: if name == log_of { self.local(name).output() } else { Vec::new() },
             ..self.info(&node, name, app)
         };
-        node.directory.view().extensions.apps.all().map(info).collect()
+        let (view, orphan) = (node.directory.view(), self.orphan.lock().clone());
+        let orphan = orphan
+            .filter(|(name, at)| at.elapsed() < MISS_REPORTED_FOR && view.extensions.apps.function(name).is_none());
+        let orphan = orphan.map(|(name, _)| WorkerInfo {
+            app: format!("of function {name}"),
+            problem: "a job calls the function, but no app has it any more".to_owned(),
+            ..WorkerInfo::default()
+        });
+        view.extensions.apps.all().map(info).chain(orphan).collect()
     }
 }
 

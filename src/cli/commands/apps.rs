@@ -100,6 +100,7 @@ pub(super) async fn deploy_and_wait(client: &Client, file: &Path) -> Result<()> 
 }
 
 async fn store(client: &Client, file: &Path, name: Option<&str>, content: Vec<u8>) -> Result<AppInfo> {
+    let file = file.with_extension(file.extension().unwrap_or_default().to_ascii_lowercase());
     let file_name = file.file_name().unwrap_or_default().to_string_lossy();
     let stem = file_name.split(if file_name.ends_with(".whl") { '-' } else { '.' }).next().unwrap_or_default();
     let _progress = spinner("trying and storing the file");

@@ -8,7 +8,7 @@ use super::stage::{self, Inputs};
 use super::steps::{Calc, Edge, Key, Step};
 use super::volatile::{self, consumers, is_stateless};
 use super::windows;
-use crate::data::{Column, SqlType, Value, codec};
+use crate::data::{Column, SqlType};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::operators::{self, Built};
@@ -214,13 +214,7 @@ impl Builder<'_> {
                 Op::Normalize(_) => tables::normalize(self.plan, index)?,
                 _ => operators::build(self.plan, index, self.functions)?,
             };
-            let keys = match node.op {
-                // A retraction must find what was stored for its row.
-                Op::Calc { .. } if node.updating && self.plan.nodes[node.inputs[0]].unique_key.is_none() => {
-                    vec![Key::Custom(Arc::new(|row: &[Value], key| key.extend(&codec::hash_row(row)[..2])))]
-                }
-                _ => built.keys.iter().cloned().map(Key::Columns).collect(),
-            };
+            let keys = built.keys.iter().cloned().map(Key::Columns).collect();
             stages.insert(index, (built, keys));
         }
         Ok(stages)

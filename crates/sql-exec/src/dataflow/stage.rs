@@ -71,7 +71,7 @@ impl Stage {
     #[inline]
     fn drain(&mut self, cx: &mut Context<'_>, ends_step: bool) -> Result<()> {
         let mut to = Target { out: cx.output(), location: &String::new };
-        let mut rest = &self.changes.rows[..];
+        let (mut rest, mut watermarks) = (&self.changes.rows[..], &self.changes.watermarks[..]);
         loop {
             let (old, new, count) = match rest {
                 [] => break,
@@ -82,11 +82,18 @@ impl Stage {
                 [(Kind::UpdateBefore | Kind::Delete, time, old), ..] => (Some((*time, &old[..])), None, 1),
                 [(_, time, new), ..] => (None, Some((*time, &new[..])), 1),
             };
+            while let [(from, watermark), later @ ..] = watermarks
+                && from + rest.len() <= self.changes.rows.len()
+            {
+                to.out.relay_watermark(*watermark);
+                watermarks = later;
+            }
             steps::push(&mut self.steps, old, new, &mut to)?;
             rest = &rest[count..];
         }
         let done = self.changes.rows.len() - rest.len();
         self.changes.rows.drain(..done);
+        self.changes.watermarks.clear();
         Ok(())
     }
 }
@@ -94,11 +101,11 @@ impl Stage {
 impl Operator for Stage {
     fn on_record(&mut self, edge: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {
         clock::set(cx.now());
-        let Record { kind, time, scope, payload, .. } = *record;
+        let Record { kind, time, scope, payload, watermark: split_watermark, .. } = *record;
         let row = &mut self.rows[edge];
         codec::load_row(payload, row)?;
-        let change =
-            Change { kind, time, watermark: cx.watermark().max(record.watermark), scope, row, encoded: payload };
+        let watermark = cx.watermark().max(split_watermark);
+        let change = Change { kind, time, watermark, split_watermark, scope, row, encoded: payload };
         self.operator.on_row(self.inputs[edge].0, &change, cx, &mut self.changes)?;
         self.drain(cx, false)
     }

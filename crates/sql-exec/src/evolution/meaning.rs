@@ -2,6 +2,7 @@
 
 use super::terms::{Id, Terms};
 use crate::expr::Expr;
+use crate::functions::workers::STORED;
 use crate::plan::{
     Aggregate, Frame, Join, JoinKind, JoinType, LookupJoin, Match, Node, Op, Over, Plan, Process, Rank, RankOrder,
     Reference, Scan, SortKey, WindowGroup, Windowing,
@@ -230,7 +231,8 @@ impl<'a> Meaning<'a> {
         let (arguments, filter) = (self.pick(&call.arguments), self.pick(call.filter.as_slice()));
         let is_row_count = arguments.is_empty() && call.function == "count";
         let listed = if is_row_count { "*".to_owned() } else { self.terms.list(&arguments, ", ") };
-        let (name, distinct) = (call.function.to_uppercase(), if call.distinct { "DISTINCT " } else { "" });
+        let (name, distinct) =
+            (call.function.trim_start_matches(STORED).to_uppercase(), if call.distinct { "DISTINCT " } else { "" });
         let text = format!("{name}({distinct}{listed}){}", clause("FILTER", &self.terms.list(&filter, "")));
         let label = format!("call {name} {distinct} {} {}", arguments.len(), call.ty);
         self.terms.named(label, [arguments, filter].concat(), text)
@@ -348,7 +350,8 @@ impl<'a> Meaning<'a> {
     fn process(&mut self, spec: &Process, definition: &mut Definition) -> Parameters {
         let text = format!("{}{}", spec.function.name, self.keys("PARTITION BY", &spec.keys, definition));
         let outputs = self.node.columns[spec.keys.len()..].iter();
-        let outputs = outputs.map(|it| self.terms.named(format!("output {} {}", it.name, it.ty), [], it.name.clone()));
+        let outputs = outputs
+            .map(|it| self.terms.named(format!("output {} {}", it.name, it.ty), [], format!("the output of {text}")));
         definition.columns = definition.keys.iter().copied().chain(outputs).collect();
         let label = format!("process {} {}", spec.function.name, spec.is_ordered);
         Parameters { label, parts: Vec::new(), uses_time: spec.has_event_time, text }

@@ -136,7 +136,7 @@ impl Expr {
             Expr::Literal(value, ty) => format!("'{}'", to_text(value, ty).replace('\'', "''")),
             Expr::Call(name, arguments, ty) => {
                 let parts: Vec<String> = arguments.iter().map(|argument| argument.describe(names)).collect();
-                let shown = name.to_uppercase();
+                let shown = name.trim_start_matches(workers::STORED).to_uppercase();
                 match (name.as_str(), &parts[..]) {
                     ("cast" | "try_cast", [value]) => format!("{shown}({value} AS {ty})"),
                     ("field", [row, index]) => format!("{row}.{index}"),

@@ -5,7 +5,7 @@
 use super::site::{Bound, Site};
 use super::{AggregateFunction, Args, Functions};
 use crate::data::arrow::{to_array, to_values};
-use crate::data::{Column, SqlType};
+use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
 use crate::expr::node::ColumnKernel;
 use crate::operators::Built;
@@ -59,12 +59,16 @@ impl Signature {
     }
 
     /// Casts arguments to some of its parameters, unless that would narrow one.
-    pub fn convert(&self, arguments: Vec<Expr>, input: &[SqlType], parameters: &[Column]) -> Result<Vec<Expr>> {
+    pub fn convert(&self, mut arguments: Vec<Expr>, input: &[SqlType], parameters: &[Column]) -> Result<Vec<Expr>> {
+        // Drivers send a NULL parameter as a string.
+        for null in arguments.iter_mut().filter(|argument| argument.constant().is_some_and(Value::is_null)) {
+            *null = Expr::Literal(Value::Null, SqlType::Null);
+        }
         let site = Site::new(&self.name, &arguments, input, None, false);
         let types = site.takes(&Vec::from_iter(parameters.iter().map(|it| it.ty.clone())), parameters.len());
         let wanted = || Vec::from_iter(parameters.iter().map(|it| format!("{} {}", it.name, it.ty))).join(", ");
-        let types =
-            types.map_err(|error| error.with_remedy(format!("give it ({}), if need be with CAST", wanted())))?;
+        let types = types
+            .map_err(|error| error.with_remedy(format!("it takes ({}), and a narrower type needs a CAST", wanted())))?;
         arguments.into_iter().zip(&types).map(|(argument, ty)| argument.cast(input, ty)).collect()
     }
 }
@@ -130,7 +134,7 @@ impl Functions {
     pub(crate) fn bind_worker(&self, name: &str, types: Vec<SqlType>, ty: &SqlType) -> Result<(Bound, ColumnKernel)> {
         if self.remote.refuses_calls {
             let cause = format!(
-                "a job cannot call `{name}` in a computed column, VALUES, MATCH_RECOGNIZE or the condition of this join"
+                "a job cannot call `{name}` in a computed column, VALUES, MATCH_RECOGNIZE, NOT IN or this join condition"
             );
             return Err(
                 Error::new(ErrorKind::Invalid, cause).with_remedy("call it in the SELECT of a subquery or view")

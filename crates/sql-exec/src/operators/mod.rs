@@ -40,6 +40,7 @@ pub struct Change<'a> {
     pub time: Timestamp,
     /// The row is late if its time is not after this: the later of the stage's and its split's watermark.
     pub watermark: Timestamp,
+    pub split_watermark: Timestamp,
     /// The key of [`Built::keys`].
     pub scope: Scope<'a>,
     pub row: &'a [Value],
@@ -51,9 +52,18 @@ pub struct Change<'a> {
 #[derive(Default)]
 pub struct Changes {
     pub(crate) rows: Vec<(Kind, Timestamp, Row)>,
+    /// Each from an index of `rows` on.
+    pub(crate) watermarks: Vec<(usize, Timestamp)>,
 }
 
 impl Changes {
+    /// Has the next rows carry a split's watermark.
+    pub fn relay(&mut self, watermark: Timestamp) {
+        if self.watermarks.last().is_none_or(|(_, last)| *last != watermark) {
+            self.watermarks.push((self.rows.len(), watermark));
+        }
+    }
+
     /// Emits a row. An `UpdateBefore` must be followed by its `UpdateAfter`.
     pub fn push(&mut self, kind: Kind, time: Timestamp, row: Row) {
         self.rows.push((kind, time, row));

@@ -1,7 +1,10 @@
 //! The physical plan of a streaming query: plain data that is stored with its pipeline.
 
+mod routing;
 mod specs;
 
+#[doc(hidden)]
+pub use routing::order_key;
 pub use specs::*;
 
 use crate::data::{Column, Value};

@@ -116,7 +116,7 @@ impl Declared {
         if !args.order_bys.is_empty() {
             return Err(DataFusionError::Plan(format!(
                 "ORDER BY inside {} is not supported",
-                self.name.to_uppercase()
+                self.name.trim_start_matches(workers::STORED).to_uppercase()
             )));
         }
         let input = sql_types(args.expr_fields.iter().map(|field| field.data_type()))?;

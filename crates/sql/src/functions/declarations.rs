@@ -45,7 +45,10 @@ pub fn check_name(name: &str, kind: FunctionKind, functions: &Functions) -> Resu
     });
     let is_syntax = is_of_window || SYNTAX.split(' ').any(|word| word.eq_ignore_ascii_case(name));
     if is_syntax || INHERITED.contains(&key) || functions.names().contains(&key) {
-        return Err(refuse(format!("`{name}` is built into SQL"), "give the function another name"));
+        return Err(refuse(
+            format!("`{name}` is built into SQL"),
+            "give the function another SQL name (in Python, name=)",
+        ));
     }
     Ok(())
 }

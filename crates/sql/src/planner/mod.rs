@@ -18,6 +18,7 @@ mod first_rules;
 mod insert;
 mod lower;
 mod markers;
+mod named_windows;
 mod normalize;
 mod optimize;
 mod passes;
@@ -165,18 +166,27 @@ pub fn logical(
 
 /// The names that a query reads, with those of plain views replaced by what they read.
 pub fn tables_read(query: &Query, catalog: &Catalog) -> Result<Vec<Vec<String>>> {
+    reads(query, catalog).map(|(tables, _)| tables)
+}
+
+/// [`tables_read`], and whether the query or one of those views calls a process function.
+pub(crate) fn reads(query: &Query, catalog: &Catalog) -> Result<(Vec<Vec<String>>, bool)> {
     on_large_stack(|| {
         let (mut read, mut seen) = (Vec::new(), BTreeSet::new());
-        let mut level = query.tables();
+        let (mut level, mut has_process) = (query.tables(), query.passes_table());
         for _ in 0..=MAX_VIEW_DEPTH {
             for name in std::mem::take(&mut level).into_iter().filter(|name| seen.insert(name.clone())) {
                 match catalog.resolve(&name) {
-                    Some(Entry::View(view)) => level.extend(Query::parse(&view.query)?.tables()),
+                    Some(Entry::View(view)) => {
+                        let query = Query::parse(&view.query)?;
+                        has_process |= query.passes_table();
+                        level.extend(query.tables());
+                    }
                     _ => read.push(name),
                 }
             }
         }
-        Ok(read)
+        Ok((read, has_process))
     })
 }
 

@@ -1,6 +1,7 @@
 //! Rewrites a syntax tree into what DataFusion reads as Flink would, and refuses what DataFusion would ignore.
 
 use super::environment::Environment;
+use super::named_windows::NamedWindows;
 use super::rows::RowComparisons;
 use super::workers::lateral;
 use super::{Parameter, scopes};
@@ -26,8 +27,15 @@ pub(super) fn normalize<T: VisitMut>(
     scopes::name_subqueries(tree)?;
     let rows = (!environment.has_first_rules).then(RowComparisons::default);
     let idioms = (!environment.has_first_rules).then_some(Idioms { parameters });
-    let mut normalizer =
-        Normalizer { environment, parameters, relations: BTreeSet::new(), rows, idioms, has_using: false };
+    let mut normalizer = Normalizer {
+        environment,
+        parameters,
+        relations: BTreeSet::new(),
+        rows,
+        idioms,
+        windows: NamedWindows::default(),
+        has_using: false,
+    };
     visit(tree, &mut normalizer)?;
     rewrite::rewrite(tree).map(|()| normalizer.has_using)
 }
@@ -56,6 +64,7 @@ struct Normalizer<'a> {
     relations: BTreeSet<String>,
     rows: Option<RowComparisons>,
     idioms: Option<Idioms<'a>>,
+    windows: NamedWindows,
     has_using: bool,
 }
 
@@ -71,7 +80,17 @@ impl VisitorMut for Normalizer<'_> {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        self.windows.enter_query();
         flow(self.query(query))
+    }
+
+    fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
+        self.windows.leave_query();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
+        flow(if self.environment.has_first_rules { Ok(()) } else { self.windows.define(select) })
     }
 
     fn post_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
@@ -83,6 +102,9 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        if let Expr::Function(ast::Function { over: Some(WindowType::WindowSpec(window)), .. }) = expr {
+            flow(self.windows.complete(window))?;
+        }
         flow(self.idioms.map_or(Ok(()), |idioms| idioms.rewrite(expr)))
     }
 

@@ -6,7 +6,7 @@ use super::extension::{Kind, Relation};
 use super::normalize::upper_name;
 use super::pattern;
 use super::source::StreamSource;
-use super::workers::process;
+use super::workers::{lateral, process};
 use crate::data::{Column, SqlType, Value};
 use crate::expr::{self, rewrite};
 use crate::plan::Window;
@@ -134,10 +134,7 @@ impl Scope<'_> {
             Some((_, parameters)) => self.windows(&function, parameters, arguments),
             None => match declared.get(&FunctionKind::Process.key(&function)) {
                 Some(declared) => process::plan(self, declared, arguments),
-                None => {
-                    let own = declared.keys().filter_map(|key| Some(key.split_once(':')?.1));
-                    Err(unknown("table function", &name.to_string(), own.chain(FUNCTIONS.map(|(known, _)| known))))
-                }
+                None => Err(lateral::no_table_function(self.environment, name, &FUNCTIONS.map(|(known, _)| known))),
             },
         };
         planned.map_err(|error| if error.location().is_empty() { error.at(at.unwrap_or_default()) } else { error })

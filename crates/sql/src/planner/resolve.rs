@@ -264,6 +264,11 @@ pub(super) fn suggest_function(environment: &Environment, error: Error) -> Error
     let Some(name) = error.cause().strip_prefix(NO_FUNCTION).and_then(|rest| rest.strip_suffix('`')) else {
         return error;
     };
+    let is_in_from = |kind: &FunctionKind| environment.state.scalar_functions().contains_key(&kind.key(name));
+    if [FunctionKind::Table, FunctionKind::Process].iter().any(is_in_from) {
+        let remedy = "call it in FROM, as LATERAL TABLE(f(x)) or, for a process function, as f(TABLE t)";
+        return refuse(format!("`{name}` returns rows, not a value"), remedy).at(error.location());
+    }
     unknown("function", name, environment.function_names().iter().map(String::as_str)).at(error.location())
 }
 

@@ -89,10 +89,10 @@ impl Session {
             }
             (None, false) => {
                 let cause = format!(
-                    "no CREATE {}FUNCTION has given the name {name}",
+                    "{name} was not created with CREATE {}FUNCTION",
                     if *temporary { "TEMPORARY " } else { "" }
                 );
-                return refused(cause, "an app's own names go with `keystead app remove`");
+                return refused(cause, "`keystead app remove` removes an app's functions");
             }
             (None, true) => None,
             (Some(target), false) => {

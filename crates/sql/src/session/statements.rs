@@ -31,11 +31,12 @@ pub(crate) fn is_streamed(entry: &Entry) -> bool {
     matches!(entry, Entry::Table(table) if table.table.connector() != batch::MAP_CONNECTOR)
 }
 
-/// Whether a query reads, through views, a table that is not stored in the grid.
+/// Whether a query reads, through views, a table that is not stored in the grid, or a process function.
 pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
     let streams =
         |name: &Vec<String>| matches!(&name[..], [name] if catalog.entries.get(name).is_some_and(is_streamed));
-    Ok(planner::tables_read(query, catalog)?.iter().any(streams))
+    let (tables, has_process) = planner::reads(query, catalog)?;
+    Ok(has_process || tables.iter().any(streams))
 }
 
 impl Session {

@@ -32,6 +32,7 @@ pub struct Query {
 struct Parsed {
     tree: ast::Query,
     start: Location,
+    passes_table: bool,
     /// Where each word is first written, by its upper case.
     words: BTreeMap<String, Location>,
     /// The options of each `OPTIONS` hint, by the position of the name before it.
@@ -84,7 +85,13 @@ impl Query {
         Ok(Query {
             text: text[first.bytes.start..last.bytes.end].to_owned(),
             parameters: translated.parameters,
-            parsed: Arc::new(Parsed { tree, start: first.span.start, words, options }),
+            parsed: Arc::new(Parsed {
+                tree,
+                start: first.span.start,
+                passes_table: translated.passes_table,
+                words,
+                options,
+            }),
         })
     }
 
@@ -118,6 +125,11 @@ impl Query {
         } else {
             None
         }
+    }
+
+    /// Whether it has the syntax of a process function's call.
+    pub(crate) fn passes_table(&self) -> bool {
+        self.parsed.passes_table
     }
 
     /// Whether it has this word, which is given in upper case.

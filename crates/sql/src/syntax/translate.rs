@@ -48,6 +48,8 @@ pub(super) struct Translated {
     pub(super) tokens: Vec<TokenWithSpan>,
     /// The highest parameter number.
     pub(super) parameters: usize,
+    /// Whether a function other than a window function gets a table.
+    pub(super) passes_table: bool,
     /// The open parentheses, and where each is in `tokens`.
     open: Vec<(Inside, usize)>,
     /// Whether the interval of a `WITHIN` is being copied.
@@ -169,7 +171,7 @@ impl Translated {
             && (names_table || cursor.peek() == Some(&Token::LParen))
             || lexeme.is("PARTITION") && cursor.sees("BY") && follows(&[Token::RParen]);
         if let Some((inside @ Inside::Call, _)) = self.open.last_mut().filter(|_| is_table_argument) {
-            *inside = Inside::Process;
+            (*inside, self.passes_table) = (Inside::Process, true);
         }
         match self.inside() {
             _ if lexeme.is("pg_catalog") && names_builtin && cursor.eat_token(&Token::Period) => {}

@@ -215,6 +215,12 @@ impl Output {
         *raised = watermark.min(Timestamp::MAX.previous()).max(*raised);
     }
 
+    /// For a stage that passes its records on in order: the next ones carry this watermark of their split.
+    #[doc(hidden)]
+    pub fn relay_watermark(&mut self, watermark: Timestamp) {
+        self.watermark = watermark;
+    }
+
     /// For the runtime: begins or ends input that is not in the order of time. Returns the watermark held so far.
     #[doc(hidden)]
     pub fn hold_watermark(&mut self, held: Option<Timestamp>) -> Option<Timestamp> {

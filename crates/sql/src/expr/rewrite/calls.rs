@@ -3,7 +3,7 @@
 use super::{invalid, literal, sql_type};
 use crate::data::{SqlType, Value};
 use datafusion::sql::sqlparser::ast::{
-    self, CastKind, CeilFloorKind, CharacterLength, DataType, DateTimeField, Expr, Function, FunctionArg,
+    self, AccessExpr, CastKind, CeilFloorKind, CharacterLength, DataType, DateTimeField, Expr, Function, FunctionArg,
     FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments, Ident, JsonNullClause,
     ObjectName, TrimWhereField, UnaryOperator,
 };
@@ -98,6 +98,16 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
         Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
             let required = [take(expr), take(overlay_what), take(overlay_from)];
             call("overlay", required.into_iter().chain(overlay_for.as_deref_mut().map(take)))
+        }
+        // DataFusion reads a name behind a dot only as a part of a column's name.
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let is_name = matches!(**root, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+            for access in access_chain.iter_mut().skip_while(|access| is_name && matches!(access, AccessExpr::Dot(_))) {
+                if let AccessExpr::Dot(Expr::Identifier(field)) = access {
+                    *access = AccessExpr::Dot(text(&field.value));
+                }
+            }
+            return Ok(());
         }
         Expr::Array(array) => call("array", array.elem.drain(..)),
         Expr::Tuple(fields) if !fields.is_empty() => call("row", fields.drain(..)),

@@ -15,7 +15,10 @@ impl Graph {
         let (function, time) = (&call.function, call.on_time.or(call.order));
         if self.is_updating(input.node) && !function.retracts {
             let cause = format!("`{}` takes no updates, but its table has them", function.name);
-            return Err(refuse(cause, "give it a table without a primary key, or declare that it takes updates"));
+            return Err(refuse(
+                cause,
+                "pass a table without a primary key, or declare updates (in Python, updates=True)",
+            ));
         } else if self.is_updating(input.node) && call.order.is_some() {
             return Err(updating_input("ORDER BY"));
         } else if let Some(time) = time.filter(|time| input.roles[*time] != Role::EventTime) {

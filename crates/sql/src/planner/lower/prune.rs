@@ -5,7 +5,7 @@
 
 use super::properties::push;
 use crate::expr::Expr;
-use crate::plan::{Aggregate, JoinKind, JoinType, Node, Op, RankOrder, Reference, Scan, SortKey, Windowing};
+use crate::plan::{Aggregate, JoinKind, JoinType, Node, Op, RankOrder, Reference, Scan, SortKey, Windowing, order_key};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -27,9 +27,14 @@ pub(super) fn prune(mut nodes: Vec<Node>) -> Vec<Node> {
         }
         let Some(demand) = demands[index].clone() else { continue };
         let widths: Vec<usize> = nodes[index].inputs.iter().map(|input| nodes[*input].columns.len()).collect();
+        let stores_calls = nodes[index].updating && nodes[index].op.runs_in_workers();
+        let key = if stores_calls { order_key(&nodes, nodes[index].inputs[0]) } else { Vec::new() };
         let node = &mut nodes[index];
         drop_outputs(&mut node.op, &demand, &widths);
         wanted[index] = wanted_columns(&mut node.op, &demand.columns, &widths);
+        if node.op.runs_in_workers() {
+            wanted[index][0].extend(key);
+        }
         for (input, columns) in node.inputs.iter().zip(&wanted[index]) {
             let of_input = demands[*input].get_or_insert_default();
             of_input.columns.extend(columns);

@@ -93,3 +93,12 @@ fn a_lookup_has_the_tables_computed_columns() {
     let rows = testing::apply(testing::take(&mut harness, &plan).unwrap());
     assert_eq!(rows, [[Value::Null], [Value::Null], [Value::Text("ANN".into())]]);
 }
+
+#[test]
+fn a_window_has_the_clauses_of_the_one_that_it_names() {
+    let plan = |rest: &str| Script::with_tables().explain(&format!("SELECT SUM(id) OVER {rest}"));
+    let whole = plan("(PARTITION BY k ORDER BY ts) FROM e");
+    assert!(whole.contains("by (k)"), "{whole}");
+    assert_eq!(plan("(u ORDER BY ts) FROM e WINDOW u AS (PARTITION BY k)"), whole);
+    assert_eq!(plan("w FROM e WINDOW u AS (PARTITION BY k), w AS (u ORDER BY ts)"), whole);
+}

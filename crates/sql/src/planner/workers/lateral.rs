@@ -16,7 +16,7 @@ use datafusion::logical_expr::{self as df, ExprSchemable, JoinType, LogicalPlan,
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, TableFactor};
 use keystead_sql_exec::data::SqlType;
 use keystead_sql_exec::functions::workers::FunctionKind;
-use keystead_stream::Result;
+use keystead_stream::{Error, Result};
 use std::sync::Arc;
 
 const ELEMENTS: &str = "$elements";
@@ -58,17 +58,22 @@ pub(in crate::planner) fn rewrite(factor: &mut TableFactor, environment: &Enviro
             with_ordinality: false,
         };
     } else if known.contains_key(&process) && !environment.is_streaming {
-        let cause = format!("the process function `{name}` needs a streaming query");
-        return Err(refuse(cause, "call it in a materialized view, or read a table that has a connector"));
+        let cause = format!("the process function `{name}` needs a table as its first argument");
+        return Err(refuse(cause, "write TABLE before the name or the subquery"));
     } else if matches!(factor, TableFactor::Function { .. }) && upper_name(name) != "UNNEST" {
-        let prefix = FunctionKind::Table.key("");
-        return Err(unknown(
-            "table function",
-            &name.to_string(),
-            known.keys().filter_map(|it| it.strip_prefix(&prefix)),
-        ));
+        return Err(no_table_function(environment, name, &[]));
     }
     Ok(())
+}
+
+pub(in crate::planner) fn no_table_function(environment: &Environment, name: &ObjectName, built_in: &[&str]) -> Error {
+    let own = environment.state.scalar_functions().keys().filter_map(|key| Some(key.split_once(':')?.1));
+    let error = unknown("table function", &name.to_string(), own.chain(built_in.iter().copied()));
+    match error.remedy().to_owned() {
+        near if near.ends_with('?') => error,
+        none if none.is_empty() => error.with_remedy("deploy its app; SHOW USER FUNCTIONS lists those that exist"),
+        known => error.with_remedy(format!("{known}, or deploy its app")),
+    }
 }
 
 /// Leaves such an `UNNEST` in a batch query to [`unnest_all`]. DataFusion's cannot read the tables before it.

@@ -6,7 +6,8 @@ use crate::planner::errors::explain_error;
 use crate::planner::extension::{Kind, Relation};
 use crate::planner::normalize::distinct_name;
 use crate::planner::relations::{Scope, WINDOW_TYPE, bind, descriptor};
-use crate::syntax::{ORDER, invalid, refuse, unknown};
+use crate::planner::writes::is_default;
+use crate::syntax::{KEYS, ORDER, invalid, refuse, unknown};
 use datafusion::common::{self, DFSchema};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{self, FunctionArg};
@@ -35,12 +36,15 @@ pub(in crate::planner) fn plan(
     mut given: Vec<FunctionArg>,
 ) -> Result<LogicalPlan> {
     let name = &function.name;
+    if given.iter().filter(|it| matches!(it, FunctionArg::Named { name, .. } if name.value == KEYS)).count() > 1 {
+        return Err(refuse(format!("`{name}` takes one table"), "combine the tables with UNION ALL"));
+    }
     let order =
         given.extract_if(.., |it| matches!(it, FunctionArg::Named { name, .. } if name.value == ORDER)).collect();
     let order = bind(order, &[ORDER], name)?.0.pop().flatten();
     let (given, keys) =
         bind(given, &Vec::from_iter(function.parameters.iter().map(|it| &*it.name).chain(IMPLICIT)), name)?;
-    let mut given = given.into_iter();
+    let mut given = given.into_iter().map(|argument| argument.filter(|argument| !is_default(argument)));
     let input = scope.subquery(given.next().flatten(), name)?;
     let (schema, columns) = (input.schema(), arrow::columns(input.schema().as_arrow())?);
     let constants = function.parameters[1..].iter().map(|it| constant(scope, function, it, given.next().flatten()));
@@ -72,7 +76,7 @@ fn fields(function: &Signature, schema: &DFSchema, columns: &[Column]) -> Result
         let found = schema.qualified_field_with_unqualified_name(&field.name).map(common::Column::from);
         found.and_then(|column| schema.index_of_column(&column)).map(Expr::Column).map_err(|_| {
             let cause = format!("`{}` needs one column `{}` in its table", function.name, field.name);
-            refuse(cause, "give it a subquery or view that names a column so")
+            refuse(cause, "pass a subquery that renames a column with AS")
         })
     };
     let (fields, types) = (function.parameters[0].ty.fields(), Vec::from_iter(columns.iter().map(|it| it.ty.clone())));

@@ -100,7 +100,7 @@ impl Session {
             || self.shared.host.transaction.is_some() && managed::is_managed(table) && !wants_job
             || has_values && managed::is_managed(table)
             || reads_itself && !insert.query.has_word("SYSTEM_TIME");
-        if read.is_empty() || is_once && !is_streaming(&insert.query, &objects.catalog)? {
+        if (read.is_empty() || is_once) && !is_streaming(&insert.query, &objects.catalog)? {
             return self.write(&write, objects, parameters).await.map(Some);
         }
         Ok(None)

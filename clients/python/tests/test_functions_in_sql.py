@@ -282,19 +282,13 @@ def test_create_function_adds_a_name(db: Client, name: str) -> None:
 
 
 @slow
-@pytest.mark.parametrize(
-    "query",
-    [
-        "SELECT COUNT(*), SUM({v}) FROM TUMBLE(TABLE {t}, DESCRIPTOR(ts), INTERVAL '10' SECOND)"
-        " GROUP BY window_start, window_end",
-        "SELECT SUM({v}) OVER (ORDER BY ts) FROM {t}",
-    ],
-)
-def test_a_call_does_not_change_which_rows_are_late(db: Client, name: str, tmp_path: Path, query: str) -> None:
+def test_a_call_does_not_change_which_rows_are_late_for_a_window(db: Client, name: str, tmp_path: Path) -> None:
+    query = """SELECT COUNT(*), SUM({v}) FROM TUMBLE(TABLE {t}, DESCRIPTOR(ts), INTERVAL '10' SECOND)
+        GROUP BY window_start, window_end"""
     (tmp_path / "t.csv").write_text("".join(f"{v},2020-01-01 00:00:{v:02}\n" for v in (1, 4, 25, 2, 3, 26)))
     db.sql(f"CREATE TABLE {name} (v INT, {TIMED}) {file_options(tmp_path / 't.csv', 'csv')}")
     own, built_in = (list(db.sql(query.format(t=name, v=v))) for v in ("twice(v)", "2 * v"))
-    assert own == built_in and len(own) in (2, 4)
+    assert own == built_in == [(2, 10), (2, 102)]
 
 
 def file_options(path: Path, format: str) -> str:

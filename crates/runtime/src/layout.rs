@@ -5,7 +5,7 @@
 use keystead_base::types::{PartitionId, SlotRange};
 use keystead_meta::pipelines::PipelineRow;
 use keystead_meta::{MetaView, ring};
-use keystead_stream::engine::{DEAD_LETTERS, Edge, Graph, Role, Routing, Shards};
+use keystead_stream::engine::{DEAD_LETTERS, Graph, Role, Shards};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -126,16 +126,10 @@ impl Layout {
     }
 
     /// Whether a stage's only input is one split. Its records then arrive in order, each with the split's watermark.
-    /// They may pass through stages without keys, whose records have either that watermark or none.
     pub fn follows_one_split(&self, node: usize) -> bool {
-        let only_input = |node| match Vec::from_iter(self.graph.inputs(node))[..] {
-            [edge] => Some(&self.graph.edges[edge]),
-            _ => None,
-        };
-        let relayed = |edge: &&Edge| only_input(edge.from).filter(|before| before.routing == Routing::Forward);
-        let first =
-            std::iter::successors(only_input(node), relayed).last().map(|edge| &self.graph.nodes[edge.from].role);
-        matches!(first, Some(Role::Source { splits: 1, .. } | Role::Push { .. }))
+        let inputs: Vec<usize> = self.graph.inputs(node).collect();
+        let sender = |edge: usize| &self.graph.nodes[self.graph.edges[edge].from].role;
+        matches!(inputs[..], [edge] if matches!(sender(edge), Role::Source { splits: 1, .. } | Role::Push { .. }))
     }
 
     /// Whether a node's input stays in the sender's shard until a sink or subscriber takes it.

@@ -122,7 +122,7 @@ impl Hub {
             .filter(|(name, at)| at.elapsed() < MISS_REPORTED_FOR && view.extensions.apps.function(name).is_none());
         let orphan = orphan.map(|(name, _)| WorkerInfo {
             app: format!("of function {name}"),
-            problem: "a job calls the function, but no app has it any more".to_owned(),
+            problem: "the function was called, but no app has it any more".to_owned(),
             ..WorkerInfo::default()
         });
         view.extensions.apps.all().map(info).chain(orphan).collect()

@@ -190,8 +190,8 @@ pub(crate) fn reads(query: &Query, catalog: &Catalog) -> Result<(Vec<Vec<String>
     })
 }
 
-/// Whether a query reads a connector's table, directly or through views.
+/// Whether a query reads a connector's table or a process function, directly or through views.
 pub fn is_streaming(query: &Query, catalog: &Catalog) -> bool {
-    let read = tables_read(query, catalog).unwrap_or_default();
-    read.iter().any(|name| matches!(catalog.resolve(name), Some(Entry::Table(_))))
+    let (read, has_process) = reads(query, catalog).unwrap_or_default();
+    has_process || read.iter().any(|name| matches!(catalog.resolve(name), Some(Entry::Table(_))))
 }

@@ -28,42 +28,43 @@ impl NamedWindows {
 
     /// They stay known after the `SELECT`, for the query's `ORDER BY`.
     pub(super) fn define(&mut self, select: &mut Select) -> Result<()> {
-        self.scopes.last_mut().into_iter().for_each(Vec::clear);
-        for NamedWindowDefinition(name, window) in &mut select.named_window {
-            if let NamedWindowExpr::WindowSpec(window) = window {
-                self.complete(window)?;
-                // A window inside its clauses could name it again, without end.
-                let is_nested = |expr: &Expr| match expr {
-                    Expr::Function(call) if call.over.is_some() => ControlFlow::Break(()),
-                    _ => ControlFlow::Continue(()),
-                };
-                if visit_expressions(window, is_nested).is_break() {
-                    continue;
-                }
-                self.scopes.last_mut().into_iter().for_each(|known| known.push((name.value.clone(), window.clone())));
-            }
+        // A window inside a definition could name that definition again, without end.
+        let is_window = |expr: &Expr| match expr {
+            Expr::Function(call) if call.over.is_some() => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        let mut windows =
+            Vec::from_iter(select.named_window.iter_mut().filter_map(|NamedWindowDefinition(name, it)| {
+                if let NamedWindowExpr::WindowSpec(window) = it { Some((&name.value, window)) } else { None }
+            }));
+        windows.retain(|(_, window)| visit_expressions(&**window, is_window).is_continue());
+        if let Some(known) = self.scopes.last_mut() {
+            *known = windows.iter().map(|(name, window)| (String::clone(name), WindowSpec::clone(window))).collect();
         }
-        Ok(())
+        windows.into_iter().try_for_each(|(_, window)| self.complete(window))
     }
 
     pub(super) fn complete(&mut self, window: &mut WindowSpec) -> Result<()> {
-        let Some(name) = window.window_name.take() else { return Ok(()) };
-        let known = || self.scopes.last().into_iter().flatten();
-        let found =
-            known().find(|it| it.0 == name.value).or_else(|| known().find(|it| it.0.eq_ignore_ascii_case(&name.value)));
-        let Some((_, base)) = found else { return Ok(()) };
-        self.copied += base.to_string().len();
-        if self.copied > MAX_COPIED_BYTES {
-            let cause = format!("with their names replaced, the windows exceed {MAX_COPIED_BYTES} bytes");
-            return Err(invalid(cause).at(Name::from(&name).location()));
+        let known = self.scopes.last().map_or(&[][..], Vec::as_slice);
+        // Definitions may name each other in a cycle.
+        for _ in known {
+            let Some(name) = window.window_name.take() else { break };
+            let in_any_case = || known.iter().find(|it| it.0.eq_ignore_ascii_case(&name.value));
+            let Some((_, base)) = known.iter().find(|it| it.0 == name.value).or_else(in_any_case) else { break };
+            self.copied += base.to_string().len();
+            if self.copied > MAX_COPIED_BYTES {
+                let cause = format!("with their names replaced, the windows exceed {MAX_COPIED_BYTES} bytes");
+                return Err(invalid(cause).at(Name::from(&name).location()));
+            }
+            if window.partition_by.is_empty() {
+                window.partition_by.clone_from(&base.partition_by);
+            }
+            if window.order_by.is_empty() {
+                window.order_by.clone_from(&base.order_by);
+            }
+            window.window_frame = window.window_frame.take().or_else(|| base.window_frame.clone());
+            window.window_name.clone_from(&base.window_name);
         }
-        if window.partition_by.is_empty() {
-            window.partition_by.clone_from(&base.partition_by);
-        }
-        if window.order_by.is_empty() {
-            window.order_by.clone_from(&base.order_by);
-        }
-        window.window_frame = window.window_frame.take().or_else(|| base.window_frame.clone());
         Ok(())
     }
 }

@@ -101,4 +101,5 @@ fn a_window_has_the_clauses_of_the_one_that_it_names() {
     assert!(whole.contains("by (k)"), "{whole}");
     assert_eq!(plan("(u ORDER BY ts) FROM e WINDOW u AS (PARTITION BY k)"), whole);
     assert_eq!(plan("w FROM e WINDOW u AS (PARTITION BY k), w AS (u ORDER BY ts)"), whole);
+    assert_eq!(plan("w FROM e WINDOW w AS (u ORDER BY ts), u AS (PARTITION BY k)"), whole);
 }

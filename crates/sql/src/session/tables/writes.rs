@@ -183,7 +183,10 @@ impl Session {
     async fn rows_once(&self, query: &Query, objects: &Objects, parameters: &[Parameter]) -> Result<Rows> {
         if is_streaming(query, &objects.catalog)? {
             let cause = "this statement can read only tables of the grid";
-            return Err(Error::invalid(cause, "load the other table's rows with a plain INSERT INTO first"));
+            return Err(Error::invalid(
+                cause,
+                "load the rows of another table or a process function with a plain INSERT INTO first",
+            ));
         }
         self.batch(query, objects).await?.run(query, parameters).await
     }

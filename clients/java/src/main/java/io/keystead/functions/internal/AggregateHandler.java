@@ -89,7 +89,7 @@ final class AggregateHandler<A> extends Handler {
 
     @SuppressWarnings("unchecked")
     private A load(ByteString state) {
-        // A new one is copied too, so that it behaves like a stored one: a TreeMap, for example, is not kept sorted.
+        // A new one is copied too, so that it behaves like a stored one.
         ByteString data = state.isEmpty() ? stored.encode(function.createAccumulator()) : Packing.withoutVersion(state);
         return (A) stored.decode(data, "accumulator");
     }

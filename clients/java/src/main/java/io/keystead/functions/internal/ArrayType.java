@@ -7,6 +7,7 @@ import java.util.Collection;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.SortedSet;
 import java.util.stream.IntStream;
 import org.msgpack.core.MessagePacker;
 import org.msgpack.core.MessageUnpacker;
@@ -23,6 +24,16 @@ final class ArrayType extends DataType {
     static List<?> elements(Object container) {
         return container instanceof Collection<?> collection ? new ArrayList<>(collection)
                 : IntStream.range(0, Array.getLength(container)).mapToObj(at -> Array.get(container, at)).toList();
+    }
+
+    /** Refuses a set, or a map's keys, whose stored copy would behave differently. */
+    static void checkStorable(Set<?> keys) {
+        if (keys instanceof SortedSet) {
+            throw new IllegalArgumentException("a stored map or set does not stay sorted: use a HashMap or HashSet");
+        }
+        if (keys.stream().anyMatch(key -> key != null && key.getClass().isArray())) {
+            throw new IllegalArgumentException("an array cannot be a key of a stored map or set: use a List or String");
+        }
     }
 
     /** A mutable container of this type. */
@@ -59,6 +70,9 @@ final class ArrayType extends DataType {
 
     @Override
     void write(Object value, MessagePacker output) throws IOException {
+        if (value instanceof Set<?> set) {
+            checkStorable(set);
+        }
         List<?> elements = elements(value);
         output.packArrayHeader(elements.size());
         for (Object item : elements) {

@@ -60,6 +60,7 @@ final class MapType extends DataType {
     @Override
     void write(Object value, MessagePacker output) throws IOException {
         Map<?, ?> map = (Map<?, ?>) value;
+        ArrayType.checkStorable(map.keySet());
         output.packMapHeader(map.size());
         for (var entry : map.entrySet()) {
             keys.pack(entry.getKey(), output);

@@ -19,6 +19,9 @@ import java.time.LocalTime;
 import java.util.HexFormat;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.TreeSet;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -51,6 +54,17 @@ class StoredFormatTest {
             assertTrue(Objects.deepEquals(value, DataType.of(value.getClass()).decode(bytes(hex), "value")), hex);
         });
         assertEquals(bytes("0181a16e07"), aggregate("0181a16e07").getReply().getStates(0));
+    }
+
+    @Test
+    void aCollectionThatWouldBeReadBackDifferentlyIsRefused() {
+        DataType keys = DataType.of(byte[].class);
+        DataType maps = new MapType(keys, keys);
+        DataType sets = new ArrayType(Set.class, keys);
+        assertThrows(IllegalArgumentException.class, () -> maps.encode(new TreeMap<>()));
+        assertThrows(IllegalArgumentException.class, () -> sets.encode(new TreeSet<>()));
+        assertThrows(IllegalArgumentException.class, () -> maps.encode(Map.of(new byte[1], new byte[1])));
+        assertThrows(IllegalArgumentException.class, () -> sets.encode(Set.of(new byte[1])));
     }
 
     @Test

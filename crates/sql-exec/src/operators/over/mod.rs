@@ -154,7 +154,7 @@ impl KeyState for Partition {
     }
 
     fn is_waiting(&self) -> bool {
-        self.waiting.len() > 0
+        !self.waiting.is_empty()
     }
 }
 

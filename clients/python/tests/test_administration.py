@@ -31,7 +31,9 @@ def test_the_grid_is_inspected(peers: Peers, proxied: Client) -> None:
     assert [peer.name for peer in cluster.doctor().peers] == ["n0", "n1", "n2"]
     plan = cluster.plan_rebalance(add=1, zones="east", remove="n2")
     assert (plan.members[-1].zone, plan.members[-1].replicas_then, len(plan.moves)) == ("east", PARTITIONS, PARTITIONS)
-    assert cluster.recover().partitions == () and "tally" in proxied.pipeline_kinds()
+    # Until gossip has carried the new grid's id, a peer surveys only itself.
+    eventually(lambda: cluster.recover().partitions == ())
+    assert "tally" in proxied.pipeline_kinds()
     cluster.pause_rebalance("anna")
     assert eventually(lambda: cluster.rebalance_status().pause).by == "anna"
     cluster.resume_rebalance()
@@ -48,6 +50,7 @@ def test_every_report_fits_its_message() -> None:
     messages = {"Explanation": "Explain", "Checkup": "Doctor", "Plan": "PlanRebalance", "Recovery": "Recover"}
     messages |= {"Identity": "WhoAmI", "NewToken": "CreateToken", "AppListing": "ListApps"}
     infos = {"App": "AppInfo", "AppVersion": "AppVersionInfo", "AppWorker": "WorkerInfo"}
+    infos |= {"AppFunction": "FunctionDeclaration"}
     for name, kind in vars(reports).items():
         if dataclasses.is_dataclass(kind):
             message = getattr(pb, infos.get(name, name), None) or getattr(pb, f"{messages.get(name, name)}Reply")

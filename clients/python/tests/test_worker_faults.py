@@ -1,4 +1,4 @@
-"""What peers do about workers that are slow, missing or of a version that was rolled back."""
+"""What peers do about workers that are slow, missing, rolled back or restored."""
 
 import sys
 import threading
@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import function_probes
 import probes
 import pytest
 from peers import TIMEOUT, Peers, eventually, wait_for_rows, wait_for_version, workers
@@ -108,3 +109,21 @@ def test_a_call_may_outlast_the_watchdog_and_its_job(db: Client) -> None:
             release.set()
         assert [query.result() for query in queries] == [[(2,)]] * 8
         wait_for_rows(db, "SELECT * FROM kept", [(1,)])
+
+
+def test_a_backup_has_the_state_of_each_kind_of_function(hosts: Peers, db: Client, tmp_path: Path) -> None:
+    hosts.command("deploy", function_probes.__file__)
+    db.sql("""CREATE FUNCTION doubled AS 'function_probes.twice'; CREATE TABLE t (id INT PRIMARY KEY, v INT);
+        CREATE MATERIALIZED VIEW sums AS SELECT add_up(doubled(v)) AS n FROM t;
+        CREATE MATERIALIZED VIEW steps AS SELECT * FROM balance(TABLE t PARTITION BY id, 1);
+        INSERT INTO t VALUES (1, 3), (2, 4); FLUSH""")
+    backup = db.backups.create(tmp_path / "backup")
+    (tmp_path / "other").mkdir()
+    with (
+        Peers(tmp_path / "other", options=hosts.options) as others,
+        keystead.connect(others.endpoints, timeout=TIMEOUT) as restored,
+    ):
+        restored.backups.restore(backup.url)
+        restored.sql("UPDATE t SET v = doubled(5) WHERE id = 1")
+        wait_for_rows(restored, "SELECT * FROM sums", [(28,)])
+        wait_for_rows(restored, "SELECT * FROM steps", [(1, 0), (1, 3), (1, 10), (2, 4)])

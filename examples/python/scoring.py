@@ -6,13 +6,15 @@ keystead deploy examples/python/scoring.py
 python3 examples/python/scoring.py
 """
 
+from typing import TypeAlias
+
 import numpy as np
 from numpy.typing import NDArray
 from sklearn.ensemble import RandomForestClassifier
 
 import keystead
 
-Floats = NDArray[np.float64]
+Floats: TypeAlias = NDArray[np.float64]
 
 
 def train() -> RandomForestClassifier:
@@ -30,7 +32,7 @@ MODEL = train()
 @keystead.function
 def risk(sum_1h: Floats, count_1h: Floats, sum_7d: Floats, count_7d: Floats, devices: Floats) -> Floats:
     """The probability that a card is stolen. One call scores a whole batch of cards."""
-    return MODEL.predict_proba(np.column_stack([sum_1h, count_1h, sum_7d, count_7d, devices]))[:, 1]
+    return np.asarray(MODEL.predict_proba(np.column_stack([sum_1h, count_1h, sum_7d, count_7d, devices]))[:, 1])
 
 
 def main() -> None:

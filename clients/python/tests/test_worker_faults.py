@@ -49,6 +49,20 @@ def test_a_peer_that_missed_a_rollback_does_not_start_that_version(hosts: Peers,
     assert not mark.exists()
 
 
+def test_a_slow_removal_cannot_delete_the_file_of_the_next_deployment(hosts: Peers, db: Client, tmp_path: Path) -> None:
+    task = "@keystead.task\ndef one(ctx): return 1"
+    deploy(db, tmp_path, task)
+    files = db.map("keystead:apps")
+    [chunk] = files.scan()
+    db.apps.remove("app")
+    deploy(db, tmp_path, task)
+    # The removal's last step, as if it arrived only now.
+    files.delete(chunk.key)
+    assert files.size() == 1
+    hosts.add()
+    eventually(lambda: [worker.version for worker in workers(db, "app")] == [1] * 4)
+
+
 def test_doctor_names_a_task_that_no_connected_worker_has(hosts: Peers, db: Client) -> None:
     with Worker(db, [probes.echo], app="own"):
         pass

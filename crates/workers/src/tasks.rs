@@ -123,7 +123,9 @@ fn read(context: &mut TaskContext<'_>, request: &v1::TaskRead, limits: &Limits) 
         None => Vec::new(),
         Some(What::Get(key)) => one(key, context.get_value(name, key)?),
         Some(What::Replicated(key)) => one(key, context.replicated(name).get_value(key)?.0),
-        Some(What::Scan(prefix)) => scan(context, name, prefix, (request.limit as usize).min(MAX_SCANNED + 1))?,
+        Some(What::Scan(prefix)) => {
+            scan((request.limit as usize).min(MAX_SCANNED + 1), |count| context.scan(name, prefix, count))?
+        }
     };
     if bytes_of(&found) > MAX_READ_BYTES || found.len() > MAX_SCANNED {
         let what = format!("a task reads at most {MAX_SCANNED} entries and {MAX_READ_BYTES} bytes at a time");
@@ -137,10 +139,10 @@ fn bytes_of(found: &[(Bytes, Value)]) -> usize {
 }
 
 /// Reads more each time, so that a scan of large values is refused before it has loaded them all.
-fn scan(context: &mut TaskContext<'_>, map: &str, prefix: &[u8], limit: usize) -> Result<Vec<(Bytes, Value)>> {
+fn scan(limit: usize, mut read: impl FnMut(usize) -> Result<Vec<(Bytes, Value)>>) -> Result<Vec<(Bytes, Value)>> {
     let mut count = limit.min(128);
     loop {
-        let found = context.scan(map, prefix, count)?;
+        let found = read(count)?;
         if found.len() < count || count == limit || bytes_of(&found) > MAX_READ_BYTES {
             return Ok(found);
         }
@@ -195,6 +197,15 @@ pub(crate) fn shortened(text: &str, most: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scan_ends_soon_after_it_has_become_too_large() {
+        let loaded = |bytes: usize| {
+            let entry = (Bytes::new(), Value::bytes(vec![0; bytes]));
+            scan(MAX_SCANNED, |count| Ok(vec![entry.clone(); count.min(50_000)])).unwrap().len()
+        };
+        assert_eq!([1, 10_000, 1_000_000].map(loaded), [50_000, 2_048, 128]);
+    }
 
     #[test]
     fn a_worker_can_pass_on_only_an_error_that_it_was_given() {

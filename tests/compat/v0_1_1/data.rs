@@ -268,6 +268,23 @@ async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("the savepoint has the state of"), "{output:?}");
 }
 
+/// `write-window.sh` describes the archive.
+#[tokio::test]
+async fn a_job_whose_named_window_was_ignored_keeps_its_state_with_a_warning() {
+    let (archive, dir) = (&include_bytes!("../data/889cc2e-window.tar.gz")[..], tempfile::tempdir().unwrap());
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
+    let mut released = Released { dir, ..Released::unpack() };
+    released.start("new", "3").await;
+    released.run(&["sql", "-f", "tables.sql"]);
+    let (path, insert) = (released.path("savepoint"), released.text("job.sql"));
+    let script = format!("SET 'execution.state-recovery.path' = '{}'; {insert}", path.display());
+    let output = released.as_root(&["sql", "-e", &script]);
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("named windows"), "{output:?}");
+    released.add_later_input();
+    fs::write(released.path("expected"), "\"v\",\"total\"\n100,111\n").unwrap();
+    released.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM sums"], "expected").await;
+}
+
 /// `write-view.sh` describes the archive.
 #[tokio::test]
 async fn a_view_that_keeps_its_saved_plan_keeps_that_plans_types() {

@@ -1,5 +1,6 @@
 //! User code on a three-peer grid: tasks, broadcasts, scatters and jobs, including peer loss and cancellation.
 
+mod apps;
 mod grid;
 mod jobs;
 mod processes;

@@ -33,8 +33,8 @@ impl Savepoint {
     fn warning(&self) -> Option<String> {
         self.keeps_plan().then(|| {
             "the saved state fits only the plan of 0.1.1, so the job keeps that plan and lacks later corrections of \
-             subqueries, row comparisons, USING and floats beside decimals, and any edit that 0.1.1 ignored; start it \
-             without a savepoint to get them"
+             subqueries, row comparisons, USING, named windows and floats beside decimals, and any edit that 0.1.1 \
+             ignored; start it without a savepoint to get them"
                 .to_owned()
         })
     }

@@ -43,7 +43,16 @@ def test_a_peer_that_missed_a_rollback_does_not_start_that_version(hosts: Peers,
     hosts.kill(2)
     hosts.command("app", "rollback", "app")
     mark.unlink()
+    hosts.kill(0)
+    hosts.kill(1)
+    log = tmp_path / "n2.log"
+    log.unlink()
+    # Alone, it cannot learn of the rollback. An attempt to load the file would be logged as failed after 10 s.
     hosts.start(2)
+    time.sleep(15)
+    assert "a worker is started again" not in log.read_text()
+    hosts.start(0)
+    hosts.start(1)
     hosts.add()
     eventually(lambda: [worker.version for worker in workers(db, "app")] == [1] * 4)
     assert not mark.exists()

@@ -10,7 +10,7 @@ use keystead_sql_exec::data::json::write_object;
 use keystead_sql_exec::data::{Column, SqlType, Value};
 use keystead_sql_exec::functions::workers::{FunctionKind, Signature, Workers};
 use keystead_sql_exec::functions::{AggregateFunction, Functions};
-use keystead_sql_exec::operators::Built;
+use keystead_sql_exec::operators::{Built, WorkerOperators};
 use keystead_sql_exec::plan::{Op, Plan};
 use keystead_stream::engine::Context;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -70,6 +70,12 @@ impl Workers for Calls {
         Arc::new(aggregate::Aggregate(self.callee(function)))
     }
 
+    fn operators(self: Arc<Self>) -> Box<dyn std::any::Any> {
+        Box::new(self as Arc<dyn WorkerOperators>)
+    }
+}
+
+impl WorkerOperators for Calls {
     fn operator(&self, plan: &Plan, node: usize, functions: &Functions) -> Result<Built> {
         let (node, input) = (&plan.nodes[node], &plan.nodes[plan.nodes[node].inputs[0]]);
         match &node.op {

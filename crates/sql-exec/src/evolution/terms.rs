@@ -73,6 +73,7 @@ impl Terms {
                 let shallow = Expr::Call(name.clone(), (0..parts.len()).map(Expr::Column).collect(), ty.clone());
                 self.intern(Head::Call(name.clone(), ty.clone()), parts, shallow.describe(&names))
             }
+            _ => unreachable!("there are three kinds of expression"),
         }
     }
 

@@ -126,6 +126,11 @@ pub struct Built {
     pub create: Arc<dyn Fn() -> Box<dyn RowOperator> + Send + Sync>,
 }
 
+pub trait WorkerOperators {
+    /// The operator of a `Process`, or of a `Calc` that calls workers.
+    fn operator(&self, plan: &Plan, node: usize, functions: &Functions) -> Result<Built>;
+}
+
 /// The operator of a stateful node. What it cannot compute correctly, it refuses by name.
 pub(crate) fn build(plan: &Plan, node: usize, functions: &Functions) -> Result<Built> {
     try_build(plan, node, functions)?
@@ -153,7 +158,12 @@ fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Bui
         Op::Join(_) => join::build(plan, at, functions),
         Op::Match(_) => pattern::build(plan, at, functions),
         Op::Normalize(_) => crate::tables::normalize(plan, at),
-        op if op.runs_in_workers() => functions.workers()?.operator(plan, at, &functions.refusing_calls(false)),
+        op if op.runs_in_workers() => {
+            match functions.workers()?.clone().operators().downcast::<Arc<dyn WorkerOperators>>() {
+                Ok(workers) => workers.operator(plan, at, &functions.refusing_calls(false)),
+                Err(_) => Err(Error::new(ErrorKind::Invalid, "these workers run no operators")),
+            }
+        }
         _ => return Ok(None),
     };
     built.map(Some)

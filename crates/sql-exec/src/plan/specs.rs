@@ -1,5 +1,6 @@
 //! The parameters of each operator. Every operator's notion of time is the event time of its input records.
 
+pub use crate::aggregates::Aggregate;
 use crate::data::SqlType;
 use crate::expr::Expr;
 use crate::tables::Table;
@@ -28,21 +29,6 @@ pub struct SortKey {
     pub descending: bool,
     /// Whether `NULL` comes first.
     pub nulls_first: bool,
-}
-
-/// A call of an aggregate function.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Aggregate {
-    /// The function's name in lower case.
-    pub function: String,
-    /// The argument columns; none for `COUNT(*)`.
-    pub arguments: Vec<usize>,
-    /// Whether each value counts once.
-    pub distinct: bool,
-    /// A boolean column; only rows where it is true count.
-    pub filter: Option<usize>,
-    /// The type of the result.
-    pub ty: SqlType,
 }
 
 /// A window function, in milliseconds.

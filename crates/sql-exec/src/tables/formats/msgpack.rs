@@ -36,6 +36,7 @@ impl Serialize for Typed<'_> {
             (Value::Text(text), _) => to.serialize_str(text),
             (Value::Bytes(bytes), _) => to.serialize_bytes(bytes),
             (Value::List(values), ty) => List(values, ty).serialize(to),
+            (_, ty) => Err(ser::Error::custom(format!("MessagePack cannot hold a {ty}"))),
         }
     }
 }

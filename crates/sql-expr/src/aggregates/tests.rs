@@ -1,9 +1,9 @@
 //! Tests of the aggregate functions.
 
+use super::Aggregate;
 use super::*;
 use crate::data::{SqlType, Value, text};
 use crate::functions::Functions;
-use crate::plan::Aggregate;
 
 fn values(ty: &SqlType, texts: &str) -> Vec<Value> {
     let parse = |word| if word == "NULL" { Value::Null } else { text::parse_text(word, ty).unwrap() };

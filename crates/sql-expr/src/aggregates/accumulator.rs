@@ -1,9 +1,9 @@
 //! An aggregate that is all in memory, for batch queries and `MATCH_RECOGNIZE`.
 
+use super::Aggregate;
 use super::call::{Call, State, damaged};
 use crate::data::{Row, SqlType, Value, codec};
 use crate::functions::Functions;
-use crate::plan::Aggregate;
 use foldhash::HashMap;
 use keystead_stream::Result;
 use keystead_stream::engine::varint;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A call with its state.
 #[derive(Clone)]
-pub(crate) struct Accumulator {
+pub struct Accumulator {
     call: Arc<Call>,
     pub(super) state: State,
     /// For `DISTINCT`: the arguments, each with the number of its first arrival and its count.
@@ -19,7 +19,7 @@ pub(crate) struct Accumulator {
 }
 
 impl Accumulator {
-    pub(crate) fn new(aggregate: &Aggregate, input: &[SqlType], functions: &Functions) -> Result<Self> {
+    pub fn new(aggregate: &Aggregate, input: &[SqlType], functions: &Functions) -> Result<Self> {
         Ok(Accumulator::of(Arc::new(Call::new(aggregate, input, functions)?)))
     }
 
@@ -28,7 +28,7 @@ impl Accumulator {
     }
 
     /// Adds an input row, unless `FILTER`, `DISTINCT` or a `NULL` excludes it.
-    pub(crate) fn add(&mut self, row: &[Value]) -> Result<()> {
+    pub fn add(&mut self, row: &[Value]) -> Result<()> {
         self.update(row, true)
     }
 
@@ -49,12 +49,12 @@ impl Accumulator {
         self.call.update(&mut self.state, row, &self.call.arguments, adds)
     }
 
-    pub(crate) fn result(&self) -> Result<Value> {
+    pub fn result(&self) -> Result<Value> {
         self.call.result(&self.state)
     }
 
     /// Appends its state; for `DISTINCT`, the number of values and each one's arguments.
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         if !self.call.is_distinct {
             return self.state.put(out);
         }

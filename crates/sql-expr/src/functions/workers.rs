@@ -8,12 +8,11 @@ use crate::data::arrow::{to_array, to_values};
 use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
 use crate::expr::node::ColumnKernel;
-use crate::operators::Built;
-use crate::plan::Plan;
 use arrow::array::ArrayRef;
 use arrow::buffer::BooleanBuffer;
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -79,8 +78,8 @@ pub trait Workers: Send + Sync {
 
     fn aggregate(&self, function: Signature) -> Arc<dyn AggregateFunction>;
 
-    /// The operator of a `Process`, or of a `Calc` that calls workers.
-    fn operator(&self, plan: &Plan, node: usize, functions: &Functions) -> Result<Built>;
+    /// An `Arc<dyn WorkerOperators>` of `keystead-sql-exec`, which this crate cannot name.
+    fn operators(self: Arc<Self>) -> Box<dyn Any>;
 }
 
 #[derive(Clone, Default)]
@@ -109,7 +108,7 @@ impl Functions {
         &self.remote.declared
     }
 
-    pub(crate) fn refusing_calls(&self, refuses_calls: bool) -> Functions {
+    pub fn refusing_calls(&self, refuses_calls: bool) -> Functions {
         Functions { remote: Remote { refuses_calls, ..self.remote.clone() }, ..self.clone() }
     }
 

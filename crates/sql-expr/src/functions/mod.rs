@@ -116,7 +116,7 @@ enum Code {
 /// The functions that statements can call. A clone is cheap. Every peer must register the same functions.
 ///
 /// ```
-/// # extern crate keystead_sql_exec as keystead_sql;
+/// # extern crate keystead_sql_expr as keystead_sql;
 /// use keystead_sql::data::{SqlType, Value};
 /// use keystead_sql::functions::Functions;
 ///

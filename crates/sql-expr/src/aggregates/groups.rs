@@ -1,11 +1,11 @@
 //! One aggregate call over the groups of a batch query, with Arrow arrays as its input and output.
 
 use super::Accumulator;
+use super::Aggregate;
 use super::call::{Call, damaged};
 use super::function::Function;
 use crate::data::arrow::{to_array, to_values};
 use crate::data::{Row, SqlType, Value};
-use crate::plan::Aggregate;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryBuilder};
 use keystead_stream::Result;
 use std::fmt;

@@ -17,7 +17,7 @@ const POWERS: [i128; 39] = {
 
 /// Ten to the power of `exponent`.
 #[inline]
-pub(crate) fn power(exponent: i32) -> Option<i128> {
+pub fn power(exponent: i32) -> Option<i128> {
     POWERS.get(usize::try_from(exponent).ok()?).copied()
 }
 
@@ -37,7 +37,7 @@ fn widen(digits: i128, places: i32) -> Option<i256> {
 
 /// `a / b`, rounded.
 #[inline]
-pub(crate) fn quotient(a: i128, b: i128) -> Option<i128> {
+pub fn quotient(a: i128, b: i128) -> Option<i128> {
     let (whole, rest) = (a.checked_div(b)?, a.checked_rem(b)?.unsigned_abs());
     Some(if rest >= b.unsigned_abs() - rest { whole + a.signum() * b.signum() } else { whole })
 }
@@ -69,7 +69,7 @@ pub(crate) fn rescale(digits: i128, from_scale: i8, precision: u8, scale: i8) ->
     within(digits, precision)
 }
 
-pub(crate) fn add(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, scale: i8) -> Option<i128> {
+pub fn add(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, scale: i8) -> Option<i128> {
     let common = a_scale.max(b_scale);
     let (a_places, b_places) = (i32::from(common - a_scale), i32::from(common - b_scale));
     let small = || a.checked_mul(power(a_places)?)?.checked_add(b.checked_mul(power(b_places)?)?);
@@ -79,7 +79,7 @@ pub(crate) fn add(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, sca
     }
 }
 
-pub(crate) fn multiply(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, scale: i8) -> Option<i128> {
+pub fn multiply(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, scale: i8) -> Option<i128> {
     let from = a_scale + b_scale;
     match a.checked_mul(b) {
         Some(product) => rescale(product, from, precision, scale),
@@ -88,7 +88,7 @@ pub(crate) fn multiply(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8
 }
 
 /// `None` also if `b` is zero.
-pub(crate) fn divide(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, scale: i8) -> Option<i128> {
+pub fn divide(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u8, scale: i8) -> Option<i128> {
     let places = i32::from(scale) + i32::from(b_scale) - i32::from(a_scale);
     let digits = match power(places).and_then(|factor| a.checked_mul(factor)) {
         Some(a) => quotient(a, b)?,
@@ -104,7 +104,7 @@ pub(crate) fn remainder(a: i128, a_scale: i8, b: i128, b_scale: i8, precision: u
     narrow(rest, common.into(), precision, scale)
 }
 
-pub(crate) fn compare(a: i128, a_scale: i8, b: i128, b_scale: i8) -> std::cmp::Ordering {
+pub fn compare(a: i128, a_scale: i8, b: i128, b_scale: i8) -> std::cmp::Ordering {
     let common = a_scale.max(b_scale);
     widen(a, (common - a_scale).into()).cmp(&widen(b, (common - b_scale).into()))
 }
@@ -119,7 +119,7 @@ pub(crate) fn to_f64(digits: i128, scale: i8) -> f64 {
 }
 
 /// Appends the number without an exponent.
-pub(crate) fn write(out: &mut String, digits: i128, scale: i8) {
+pub fn write(out: &mut String, digits: i128, scale: i8) {
     let (sign, digits) = (if digits < 0 { "-" } else { "" }, digits.unsigned_abs());
     let _ = match power(scale.into()).map(i128::cast_unsigned) {
         Some(unit) if scale > 0 => write!(out, "{sign}{}.{:02$}", digits / unit, digits % unit, scale as usize),

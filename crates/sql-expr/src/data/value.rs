@@ -67,7 +67,8 @@ impl Value {
 
     /// Becomes a copy of `other`, without allocating for a string that fits.
     #[inline]
-    pub(crate) fn set(&mut self, other: &Value) {
+    #[doc(hidden)]
+    pub fn set(&mut self, other: &Value) {
         match other {
             Value::Text(text) => self.set_text(text),
             other => *self = other.clone(),

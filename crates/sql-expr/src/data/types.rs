@@ -115,7 +115,8 @@ impl SqlType {
 
     /// Whether the value is `NULL` or of the variant and range of this type. The parts of a `List` are not looked at.
     #[inline]
-    pub(crate) fn admits(&self, value: &Value) -> bool {
+    #[doc(hidden)]
+    pub fn admits(&self, value: &Value) -> bool {
         use SqlType::*;
         match (value, self) {
             (Value::Null, _) | (Value::Bool(_), Boolean) | (Value::Float(_), Float | Double) => true,
@@ -130,7 +131,8 @@ impl SqlType {
     }
 
     /// The precision and scale of an exact numeric type.
-    pub(crate) fn digits(&self) -> Option<(u8, i8)> {
+    #[doc(hidden)]
+    pub fn digits(&self) -> Option<(u8, i8)> {
         match self {
             SqlType::TinyInt => Some((3, 0)),
             SqlType::SmallInt => Some((5, 0)),

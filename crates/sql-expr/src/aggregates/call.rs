@@ -1,10 +1,10 @@
 //! One call of an aggregate function: how rows, retractions and merges change its state.
 
+use super::Aggregate;
 use super::function::{Function, result_type, unknown};
 use super::numbers;
 use crate::data::{SqlType, Value, codec};
 use crate::functions::{Functions, workers};
-use crate::plan::Aggregate;
 use keystead_stream::engine::varint;
 use keystead_stream::{Error, ErrorKind, Result};
 
@@ -19,21 +19,21 @@ use keystead_stream::{Error, ErrorKind, Result};
 /// | `ARRAY_AGG`, `SINGLE_VALUE` | `List` of the values |
 /// | `BOOL_AND`, `BOOL_OR` | `Int`: the number of true values |
 #[derive(Clone, Debug, Default)]
-pub(crate) struct State {
+pub struct State {
     /// The rows that the call has taken.
-    pub(crate) count: i64,
+    pub count: i64,
     pub(super) value: Value,
 }
 
 impl State {
     #[inline]
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+    pub fn put(&self, out: &mut Vec<u8>) {
         varint::put_signed(out, self.count);
         codec::put_value(out, &self.value);
     }
 
     #[inline]
-    pub(crate) fn take(bytes: &mut &[u8]) -> Result<State> {
+    pub fn take(bytes: &mut &[u8]) -> Result<State> {
         Ok(State { count: varint::take_signed(bytes).ok_or_else(damaged)?, value: codec::take_value(bytes)? })
     }
 
@@ -55,23 +55,23 @@ pub(super) fn damaged() -> Error {
 }
 
 /// An aggregate function with its arguments.
-pub(crate) struct Call {
+pub struct Call {
     /// In upper case, for messages.
-    pub(crate) name: String,
-    pub(crate) function: Function,
-    pub(crate) arguments: Vec<usize>,
+    pub name: String,
+    pub function: Function,
+    pub arguments: Vec<usize>,
     /// `false` also where `DISTINCT` makes no difference.
-    pub(crate) is_distinct: bool,
+    pub is_distinct: bool,
     filter: Option<usize>,
     skips_nulls: bool,
     /// Whether its owner calls [`Call::settle`], so that a worker gets many changes at a time.
-    pub(crate) is_batched: bool,
+    pub is_batched: bool,
     pub(super) types: Vec<SqlType>,
     pub(super) ty: SqlType,
 }
 
 impl Call {
-    pub(crate) fn new(aggregate: &Aggregate, input: &[SqlType], functions: &Functions) -> Result<Self> {
+    pub fn new(aggregate: &Aggregate, input: &[SqlType], functions: &Functions) -> Result<Self> {
         let name = aggregate.function.as_str();
         if let Some(name) = name.strip_prefix(workers::STORED) {
             let types = Vec::from_iter(aggregate.arguments.iter().filter_map(|at| input.get(*at).cloned()));
@@ -112,23 +112,23 @@ impl Call {
     }
 
     /// For an owner that settles it.
-    pub(crate) fn batched(self) -> Self {
+    pub fn batched(self) -> Self {
         Call { is_batched: matches!(&self.function, Function::Custom(function) if function.defers()), ..self }
     }
 
     /// Applies the changes that these states have only noted.
-    pub(crate) fn settle<'a>(&self, states: impl IntoIterator<Item = &'a mut State>) -> Result<()> {
+    pub fn settle<'a>(&self, states: impl IntoIterator<Item = &'a mut State>) -> Result<()> {
         let Function::Custom(function) = &self.function else { return Ok(()) };
         function.settle(&mut states.into_iter().map(|state| &mut state.value))
     }
 
     /// What its state depends on.
-    pub(crate) fn signature(&self) -> String {
+    pub fn signature(&self) -> String {
         let types = serde_json::to_string(&self.types).unwrap_or_default();
         format!("{} {types} {} {}", self.name, self.is_distinct, self.filter.is_some())
     }
 
-    pub(crate) fn initial(&self) -> State {
+    pub fn initial(&self) -> State {
         match &self.function {
             Function::Custom(function) => State { count: 0, value: function.initial() },
             _ => State::default(),
@@ -137,7 +137,7 @@ impl Call {
 
     /// Whether a row passes its `FILTER` and, where the function ignores `NULL`, has none.
     #[inline]
-    pub(crate) fn takes(&self, row: &[Value]) -> bool {
+    pub fn takes(&self, row: &[Value]) -> bool {
         self.filter.is_none_or(|column| matches!(row[column], Value::Bool(true)))
             && !(self.skips_nulls && self.arguments.iter().any(|column| row[*column].is_null()))
     }
@@ -145,7 +145,7 @@ impl Call {
     /// Adds or retracts a row that it [takes](Call::takes), whose arguments are in `columns`. `MIN`, `MAX`,
     /// `FIRST_VALUE` and `LAST_VALUE` cannot retract: the operator keeps their values in rows.
     #[inline]
-    pub(crate) fn update(&self, state: &mut State, row: &[Value], columns: &[usize], adds: bool) -> Result<()> {
+    pub fn update(&self, state: &mut State, row: &[Value], columns: &[usize], adds: bool) -> Result<()> {
         if !adds && state.count == 0 {
             return Ok(());
         }
@@ -195,7 +195,7 @@ impl Call {
     }
 
     /// Adds the rows of `other`, which come after those of `state`.
-    pub(crate) fn merge(&self, state: &mut State, other: &State) -> Result<()> {
+    pub fn merge(&self, state: &mut State, other: &State) -> Result<()> {
         if other.count == 0 {
             return Ok(());
         }
@@ -225,7 +225,7 @@ impl Call {
     }
 
     #[inline]
-    pub(crate) fn result(&self, state: &State) -> Result<Value> {
+    pub fn result(&self, state: &State) -> Result<Value> {
         let number = match &self.function {
             Function::Count => return Ok(Value::Int(state.count)),
             Function::Custom(function) => return function.result(&state.value),

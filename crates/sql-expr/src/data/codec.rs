@@ -35,7 +35,7 @@ pub fn hash_row(row: &[Value]) -> [u8; 16] {
 
 /// Appends a value.
 #[inline]
-pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
+pub fn put_value(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Null => out.push(NULL),
         Value::Bool(value) => out.push(if *value { TRUE } else { FALSE }),
@@ -65,7 +65,7 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
 
 /// Appends one column of a key. Equal values have equal bytes, and [`read_row`] decodes a key.
 #[inline]
-pub(crate) fn put_key(out: &mut Vec<u8>, value: &Value) {
+pub fn put_key(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Float(value) => put_value(out, &Value::Float(canonical(*value))),
         Value::List(values) => {
@@ -79,7 +79,7 @@ pub(crate) fn put_key(out: &mut Vec<u8>, value: &Value) {
 
 /// Appends an `Int`.
 #[inline]
-pub(crate) fn put_int(out: &mut Vec<u8>, value: i64) {
+pub fn put_int(out: &mut Vec<u8>, value: i64) {
     out.push(INT);
     varint::put_signed(out, value);
 }
@@ -102,7 +102,7 @@ pub fn read_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
 
 /// Decodes all of `bytes` over the values of `row`, whose strings are reused.
 #[inline]
-pub(crate) fn load_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
+pub fn load_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
     for at in 0..row.len() {
         match bytes {
             [] => {
@@ -127,7 +127,7 @@ fn damaged() -> Error {
 
 /// Decodes the next value.
 #[inline]
-pub(crate) fn take_value(bytes: &mut &[u8]) -> Result<Value> {
+pub fn take_value(bytes: &mut &[u8]) -> Result<Value> {
     take(bytes, 0).ok_or_else(damaged)
 }
 
@@ -152,7 +152,7 @@ fn take(bytes: &mut &[u8], depth: usize) -> Option<Value> {
 }
 
 /// Appends a value so that encodings compare as the values do. No encoding is a prefix of another.
-pub(crate) fn put_sortable(out: &mut Vec<u8>, value: &Value, descending: bool, nulls_first: bool) {
+pub fn put_sortable(out: &mut Vec<u8>, value: &Value, descending: bool, nulls_first: bool) {
     if value.is_null() {
         return out.push(if nulls_first { NULL } else { LAST });
     }

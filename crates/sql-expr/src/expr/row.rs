@@ -30,14 +30,16 @@ impl RowEvaluator {
     }
 
     /// The values of several expressions for a row, which must fit the budget together.
-    pub(crate) fn eval_all(all: &[RowEvaluator], row: &[Value]) -> Result<Row> {
+    #[doc(hidden)]
+    pub fn eval_all(all: &[RowEvaluator], row: &[Value]) -> Result<Row> {
         let mut held = Held::default();
         all.iter().map(|each| each.eval(row).and_then(|value| held.add_value(&value).map(|()| value))).collect()
     }
 
     /// As [`RowEvaluator::eval`], into a value whose string is reused.
     #[inline]
-    pub(crate) fn eval_into(&self, row: &[Value], into: &mut Value) -> Result<()> {
+    #[doc(hidden)]
+    pub fn eval_into(&self, row: &[Value], into: &mut Value) -> Result<()> {
         match self.0.value(&(row, &[]))? {
             Cow::Borrowed(value) => into.set(value),
             Cow::Owned(value) => *into = value,

@@ -1,6 +1,7 @@
 //! Scalar expressions: their stored form and their evaluation.
 
-pub(crate) mod batch;
+#[doc(hidden)]
+pub mod batch;
 mod lists;
 pub(crate) mod node;
 mod row;

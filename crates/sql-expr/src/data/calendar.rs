@@ -14,13 +14,13 @@ const EPOCH: i64 = 719_163;
 
 /// The date of a day since 1970; `None` beyond the year 262,142.
 #[inline]
-pub(crate) fn date(days: i64) -> Option<NaiveDate> {
+pub fn date(days: i64) -> Option<NaiveDate> {
     NaiveDate::from_num_days_from_ce_opt(i32::try_from(days.checked_add(EPOCH)?).ok()?)
 }
 
 /// The days since 1970.
 #[inline]
-pub(crate) fn days(date: NaiveDate) -> i64 {
+pub fn days(date: NaiveDate) -> i64 {
     i64::from(date.num_days_from_ce()) - EPOCH
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn add_months(day: i64, months: i64) -> Option<i64> {
 
 /// Rounds microseconds down to a number of fractional digits.
 #[inline]
-pub(crate) fn truncate(micros: i64, precision: u8) -> i64 {
+pub fn truncate(micros: i64, precision: u8) -> i64 {
     match precision {
         3 => micros.saturating_sub(micros.rem_euclid(MILLISECOND)),
         6.. => micros,
@@ -90,14 +90,14 @@ pub(crate) fn significant_digits(micros: i64) -> u8 {
 }
 
 /// Appends a date, `separator` and a time.
-pub(crate) fn write_timestamp(out: &mut String, micros: i64, separator: char, digits: u8) {
+pub fn write_timestamp(out: &mut String, micros: i64, separator: char, digits: u8) {
     write_date(out, micros.div_euclid(DAY));
     out.push(separator);
     write_time(out, micros.rem_euclid(DAY), digits);
 }
 
 /// An unsigned number of one to nine digits.
-pub(crate) fn number(text: &str) -> Option<u32> {
+pub fn number(text: &str) -> Option<u32> {
     let digit = |sum: u32, byte: u8| Some(sum * 10 + char::from(byte).to_digit(10)?);
     (1..=9).contains(&text.len()).then(|| text.bytes().try_fold(0, digit))?
 }

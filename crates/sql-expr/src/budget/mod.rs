@@ -204,7 +204,7 @@ impl Held {
 
     /// Counts a value.
     #[inline]
-    pub(crate) fn add_value(&mut self, value: &Value) -> Result<()> {
+    pub fn add_value(&mut self, value: &Value) -> Result<()> {
         match size::of_value(value) {
             ..SMALL_VALUE_BYTES => Ok(()),
             bytes if matches!(value, Value::List(_)) => self.add(bytes),
@@ -213,7 +213,7 @@ impl Held {
     }
 
     #[inline]
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |share| share.bytes)
     }
 }

@@ -9,7 +9,7 @@ use arrow::datatypes::*;
 use keystead_stream::{Error, Result};
 
 /// The values of one array.
-pub(crate) struct Cells {
+pub struct Cells {
     nulls: Option<NullBuffer>,
     data: Data,
 }
@@ -39,7 +39,7 @@ pub fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
 
 impl Cells {
     /// Reads the array as the type that [`SqlType::from_arrow`] gives.
-    pub(crate) fn new(array: &ArrayRef) -> Result<Cells> {
+    pub fn new(array: &ArrayRef) -> Result<Cells> {
         let data = match array.data_type() {
             DataType::Null => Data::Null,
             DataType::Boolean => Data::Bool(array.as_boolean().values().clone()),
@@ -83,7 +83,7 @@ impl Cells {
         Ok(Cells { nulls: array.nulls().filter(|nulls| nulls.null_count() > 0).cloned(), data })
     }
 
-    pub(crate) fn all(arrays: &[ArrayRef]) -> Result<Vec<Cells>> {
+    pub fn all(arrays: &[ArrayRef]) -> Result<Vec<Cells>> {
         arrays.iter().map(Cells::new).collect()
     }
 
@@ -94,7 +94,7 @@ impl Cells {
 
     /// The value of a row, if it is an `Int`.
     #[inline]
-    pub(crate) fn int(&self, row: usize) -> Option<i64> {
+    pub fn int(&self, row: usize) -> Option<i64> {
         match &self.data {
             _ if self.is_null(row) => None,
             Data::Int32(numbers) => Some(numbers[row].into()),
@@ -104,7 +104,7 @@ impl Cells {
     }
 
     #[inline]
-    pub(crate) fn get(&self, row: usize) -> Value {
+    pub fn get(&self, row: usize) -> Value {
         match &self.data {
             _ if self.is_null(row) => Value::Null,
             Data::Null => Value::Null,
@@ -128,7 +128,7 @@ impl Cells {
 
     /// As [`Cells::get`], into a value whose string is reused.
     #[inline]
-    pub(crate) fn load(&self, row: usize, into: &mut Value) {
+    pub fn load(&self, row: usize, into: &mut Value) {
         match &self.data {
             Data::Text(texts) if !self.is_null(row) => into.set_text(texts.value(row)),
             _ => *into = self.get(row),
@@ -137,7 +137,7 @@ impl Cells {
 
     /// Appends a row's value as [`codec::put_value`] would, or [`codec::put_key`].
     #[inline]
-    pub(crate) fn put(&self, row: usize, is_key: bool, out: &mut Vec<u8>) {
+    pub fn put(&self, row: usize, is_key: bool, out: &mut Vec<u8>) {
         match (&self.data, self.int(row)) {
             (_, Some(number)) => codec::put_int(out, number),
             (Data::Text(texts), _) if !self.is_null(row) => codec::put_text(out, texts.value(row)),
@@ -149,7 +149,7 @@ impl Cells {
 
 /// Reads one row of several columns into `into`.
 #[inline]
-pub(crate) fn load_row(columns: &[Cells], row: usize, into: &mut Vec<Value>) {
+pub fn load_row(columns: &[Cells], row: usize, into: &mut Vec<Value>) {
     into.resize(columns.len(), Value::Null);
     columns.iter().zip(into).for_each(|(column, value)| column.load(row, value));
 }

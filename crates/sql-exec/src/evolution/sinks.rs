@@ -6,7 +6,7 @@ use super::stages::Start;
 use super::terms::Id;
 use super::{Comparison, Fate, Output};
 use crate::plan::Op;
-use crate::tables::{Table, Writing, destination};
+use crate::tables::{Table, Writing, destination, rolls_files};
 use keystead_stream::Result;
 use keystead_stream::engine::Role;
 use keystead_stream::engine::savepoint::{Item, Origin};
@@ -95,6 +95,7 @@ impl Comparison<'_> {
             let Some((old, new)) = pairs.min_by_key(distance) else { break };
             let (old, new) = (saved.remove(old), wanted.remove(new));
             self.check_columns(&old, &new);
+            self.check_open_files(&old, Some(&new));
             match self.options.output {
                 Output::NewView => self.start_sink(&new),
                 _ => self.continue_sink(&old, &new)?,
@@ -102,9 +103,25 @@ impl Comparison<'_> {
         }
         wanted.iter().for_each(|new| self.start_sink(new));
         for old in saved {
+            self.check_open_files(&old, None);
             self.report.add(Fate::Dropped, format!("INSERT INTO {}", old.table.name));
         }
         Ok(())
+    }
+
+    /// The rows of a file that is open stay hidden unless an insert closes it.
+    fn check_open_files(&mut self, old: &Insert<'_>, new: Option<&Insert<'_>>) {
+        let place =
+            |insert: &Insert<'_>| insert.table.options.get("path").map(|path| keystead_connectors::store::redact(path));
+        if rolls_files(old.table)
+            && old.front.is_some_and(|front| self.is_stored(front, |item| matches!(item, Item::State(_))))
+            && !new.is_some_and(|new| rolls_files(new.table) && place(new) == place(old))
+        {
+            self.report.losses.push(format!(
+                "{} has open files or uncommitted partitions, which need its path and a rolling policy",
+                old.table.name
+            ));
+        }
     }
 
     /// An edited value looks like one that was removed and one that was added, but it resets a column of the table.

@@ -19,6 +19,9 @@ mod upserts;
 #[doc(hidden)]
 pub mod writers;
 
+#[doc(hidden)]
+pub use connectors::filesystem::commits_by_watermark;
+pub(crate) use connectors::filesystem::rolls_files;
 pub use connectors::keystead::MapFormat;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
@@ -42,6 +45,10 @@ use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+
+/// The option that holds `DISTRIBUTED`. No connector has buckets, so such a table can only be read.
+#[doc(hidden)]
+pub const DISTRIBUTION: &str = "distribution";
 
 /// Whether an option has a secret that listings must not show.
 #[doc(hidden)]
@@ -130,12 +137,29 @@ impl fmt::Debug for Table {
 pub fn check(table: &Table) -> Result<()> {
     let connector = connectors::find(table)?;
     let mut known = connector.options(table)?;
+    known.push(DISTRIBUTION.to_owned());
     known.extend(options::COMMON.map(str::to_owned));
-    table.check_option_names(&known)?;
+    let mut named = table.clone();
+    crate::plan::zones::take_columns(&mut named);
+    named.check_option_names(&known)?;
     table.duration(options::IDLE_TIMEOUT)?;
     table.choice(options::EMIT_STRATEGY, &["on-event", "on-periodic"])?;
-    connectors::check_metadata(table, connector.metadata())?;
+    connectors::check_metadata(
+        table,
+        connector.metadata().into_iter().chain(formats::metadata::known(table)).collect(),
+    )?;
     connector.capabilities(table).map(drop)
+}
+
+/// Whether a node has a format, metadata or a file sink that peers of 0.1.1 would refuse or misread.
+fn has_new_connector(op: &Op) -> bool {
+    match op {
+        Op::Scan(scan) => {
+            changelog::is_binlog(&scan.table) || scan.table.metadata.iter().any(|(key, _)| scan.table.is_of_format(key))
+        }
+        Op::Insert(table) => changelog::is_binlog(table) || rolls_files(table),
+        _ => false,
+    }
 }
 
 /// What can be done with a table.

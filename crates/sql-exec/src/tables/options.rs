@@ -2,6 +2,7 @@
 
 use super::Table;
 use keystead_stream::{Error, ErrorKind, Result};
+use regex::Regex;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -71,9 +72,8 @@ impl Table {
     /// A duration as Flink writes it: a whole number and a unit, or milliseconds.
     pub(super) fn duration(&self, name: &str) -> Result<Option<Duration>> {
         self.parsed(name, "a duration such as '500 ms', '10 s', '5 min', '1 h' or '7 d'", |value| {
-            let value = value.trim();
-            let (number, unit) = value.split_at(value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len()));
-            let millis = match unit.trim().to_ascii_lowercase().as_str() {
+            let (number, unit) = number_and_unit(value);
+            let millis = match unit.as_str() {
                 "" | "ms" | "milli" | "millis" | "millisecond" | "milliseconds" => 1,
                 "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
                 "m" | "min" | "minute" | "minutes" => 60_000,
@@ -83,6 +83,28 @@ impl Table {
             };
             Some(Duration::from_millis(number.parse::<i64>().ok()?.checked_mul(millis)?.cast_unsigned()))
         })
+    }
+
+    /// A positive size as Flink writes it: a whole number and a binary unit, or bytes.
+    pub(super) fn size(&self, name: &str) -> Result<Option<u64>> {
+        self.parsed(name, "a size such as '512 kb' or '128MB'", |value| {
+            let (number, unit) = number_and_unit(value);
+            let shift = match unit.as_str() {
+                "" | "b" | "bytes" => 0,
+                "k" | "kb" | "kibibytes" => 10,
+                "m" | "mb" | "mebibytes" => 20,
+                "g" | "gb" | "gibibytes" => 30,
+                "t" | "tb" | "tebibytes" => 40,
+                _ => return None,
+            };
+            number.parse::<u64>().ok()?.checked_mul(1 << shift).filter(|bytes| *bytes > 0)
+        })
+    }
+
+    /// A regular expression that must match a whole name.
+    pub(super) fn pattern(&self, name: &str) -> Result<Option<Regex>> {
+        let whole = |pattern: &str| Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$"))).ok();
+        self.parsed(name, "a regular expression", whole)
     }
 
     /// The physical columns that an option lists, separated by `;` or `,`.
@@ -112,6 +134,12 @@ impl Table {
     pub(super) fn invalid(&self, cause: impl Into<String>) -> Error {
         Error::new(ErrorKind::Invalid, cause).at(format!("table {}", printable(&self.name)))
     }
+}
+
+fn number_and_unit(value: &str) -> (&str, String) {
+    let value = value.trim();
+    let (number, unit) = value.split_at(value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len()));
+    (number, unit.trim().to_ascii_lowercase())
 }
 
 /// A remedy with the nearest valid name, or with all of them if none is near.

@@ -46,6 +46,17 @@ pub(super) enum Mode {
     Upserts(Encode),
     /// As `Upserts`, with a key that is made up for each row.
     Multiset,
+    /// What a stage of the connector's own makes of the changes.
+    Staged(Front),
+}
+
+/// A keyed stage in front of a sink.
+pub(super) struct Front {
+    pub(super) label: &'static str,
+    /// Finds the key in a payload.
+    pub(super) key: fn(&[u8]) -> &[u8],
+    pub(super) states: &'static [(&'static str, &'static str)],
+    pub(super) create: Arc<dyn Fn() -> Box<dyn Operator> + Send + Sync>,
 }
 
 pub(super) enum End {
@@ -73,7 +84,7 @@ pub(crate) fn destination(table: &Table) -> Result<(String, Writing)> {
         _ if matches!(table.connector(), "print" | "blackhole") => Writing::Nothing,
         Mode::Upserts(_) => Writing::ByKey,
         Mode::Multiset => Writing::Multiset,
-        Mode::Changes => Writing::Changes,
+        Mode::Changes | Mode::Staged(_) => Writing::Changes,
     };
     Ok((label, writing))
 }
@@ -116,6 +127,10 @@ pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
             Some((Routing::Keyed, stage(&uid, "keeps each key's latest row", &Materializer::STATES, create)))
         }
         Mode::Upserts(_) if routing == Routing::Forward => Some(pass(Routing::Keyed)),
+        Mode::Staged(Front { label, states, create, .. }) => {
+            let create = Arc::clone(create);
+            Some((Routing::Keyed, stage(&uid, label, states, move || create())))
+        }
         Mode::Changes if !from_stage => Some(pass(Routing::Forward)),
         _ => None,
     };
@@ -131,6 +146,7 @@ fn emitter(mode: Mode, encode: Encode, materializes: bool) -> Emit {
                 encode(row, payload)?;
                 match &mode {
                     Mode::Changes => {}
+                    Mode::Staged(front) => key.extend_from_slice((front.key)(payload)),
                     Mode::Upserts(write_key) => write_key(row, key)?,
                     Mode::Multiset => upserts::write_hash(payload, key),
                 }
@@ -145,7 +161,9 @@ fn emitter(mode: Mode, encode: Encode, materializes: bool) -> Emit {
         match &mode {
             Mode::Changes => {}
             Mode::Upserts(write_key) => write_key(old, &mut old_key).and_then(|()| write_key(new, &mut new_key))?,
-            Mode::Multiset => return write(out, Kind::Delete, old).and_then(|()| write(out, Kind::Insert, new)),
+            Mode::Multiset | Mode::Staged(_) => {
+                return write(out, Kind::Delete, old).and_then(|()| write(out, Kind::Insert, new));
+            }
         }
         if old_key != new_key {
             return write(out, Kind::Delete, old).and_then(|()| write(out, Kind::Insert, new));

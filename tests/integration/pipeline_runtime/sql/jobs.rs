@@ -169,3 +169,34 @@ async fn embedders_functions_work_in_streaming_and_batch_queries() {
     }
     grid.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_committed_directory_has_each_row_once_through_a_kill() {
+    let (mut peers, directory) = (Peers::start(3, |builder| builder).await, tempfile::tempdir().expect("a directory"));
+    let (client, path) = (peers.client().await, directory.path().display());
+    let script = format!(
+        "CREATE TABLE events (id INT, ts AS TO_TIMESTAMP_LTZ(id * 864, 0), WATERMARK FOR ts AS ts)
+         WITH ('connector' = 'datagen', 'rows-per-second' = '100',
+           'fields.id.kind' = 'sequence', 'fields.id.start' = '0', 'fields.id.end' = '399');
+         SET 'pipeline.name' = 'write';
+         CREATE TABLE days PARTITIONED BY (d, k) WITH ('connector' = 'filesystem', 'path' = '{path}', 'format' = 'csv',
+           'auto-compaction' = 'true', 'sink.partition-commit.policy.kind' = 'success-file',
+           'sink.partition-commit.trigger' = 'partition-time', 'sink.partition-commit.delay' = '2 d')
+         AS SELECT id, DATE_FORMAT(ts, 'yyyy-MM-dd') AS d, MOD(id, 5) AS k FROM events"
+    );
+    run(&client, &script).await;
+    until("the first parts", async || directory.path().join("d=1970-01-01").exists()).await;
+    peers.kill(1);
+    for (day, k) in (0..4).flat_map(|day| (0..5).map(move |k| (day, k))) {
+        let folder = directory.path().join(format!("d=1970-01-0{}/k={k}", day + 1));
+        until("the commit", async || folder.join("_SUCCESS").exists()).await;
+        let files = folder.read_dir().expect("listed").map(|it| it.expect("an entry").path());
+        let files = files.filter(|it| it.extension().is_some_and(|it| it == "csv"));
+        let lines: String = files.map(|it| std::fs::read_to_string(it).expect("read")).collect();
+        let mut ids = Vec::from_iter(lines.lines().map(|id| id.parse::<i32>().expect("a number")));
+        ids.sort_unstable();
+        assert_eq!(ids, Vec::from_iter((day * 100 + k..day * 100 + 100).step_by(5)));
+    }
+    client.pipelines().get("write").wait().await.expect("finishes");
+    assert_eq!(rows::<(i64,)>(&client, "SELECT COUNT(*) FROM days").await, [(400,)]);
+}

@@ -35,7 +35,8 @@ impl RowOperator for LastRows {
         if !adds && shape.passes_unknown() {
             // A tombstone follows every delete, and would repeat it.
             let is_tombstone = shape.tombstone.is_some_and(|at| row[at] == Value::Bool(true));
-            let is_usable = shape.key_suffices || !shape.values.iter().all(|at| is_blank(&row[*at]));
+            let is_usable =
+                shape.key_suffices || shape.has_whole_rows || !shape.values.iter().all(|at| is_blank(&row[*at]));
             self.claimed = (is_usable && !is_tombstone).then(|| row.to_vec());
         }
         if change.kind == Kind::UpdateBefore {

@@ -44,7 +44,7 @@ impl RowOperator for Counts {
         *count = count.map(|count| count - 1).filter(|count| *count > 0);
         let old_rows = self.counts.entry(cx, *scope, &[])?;
         // Where deletes have only the key, updates have no old row at all.
-        if *kind == Kind::UpdateBefore || !shape.values.iter().any(|at| is_blank(&row[*at])) {
+        if shape.has_whole_rows || *kind == Kind::UpdateBefore || !shape.values.iter().any(|at| is_blank(&row[*at])) {
             *old_rows = Some(WHOLE);
         } else if !is_known && *old_rows == Some(UNPROVEN) {
             return Err(bad("the old row of a delete matches no row, and seems to have only its key").with_remedy(

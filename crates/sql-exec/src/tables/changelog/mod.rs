@@ -8,6 +8,7 @@ mod keyless;
 mod unavailable;
 
 use super::Table;
+use super::formats::binlog;
 use crate::data::{Column, SqlType, Value};
 use crate::operators::{Built, Change};
 use crate::plan::{JoinKind, Node, Op, Plan, Scan};
@@ -28,7 +29,12 @@ pub(super) const UNFIT: &str = "$unfit";
 
 /// Whether a table's messages are captured change events.
 pub fn is_captured(table: &Table) -> bool {
-    ["format", "value.format"].iter().any(|name| table.option(name) == Some("debezium-json"))
+    table.value_format() == "debezium-json" || is_binlog(table)
+}
+
+/// Whether they are Canal's or Maxwell's.
+pub(super) fn is_binlog(table: &Table) -> bool {
+    matches!(table.value_format(), binlog::CANAL | binlog::MAXWELL)
 }
 
 /// Marks a scan, and appends the columns that its `Normalize` needs to those that it reads.
@@ -127,6 +133,8 @@ struct Shape {
     /// Whether the keys of all sinks follow from the table's key.
     key_suffices: bool,
     has_one_split: bool,
+    /// Whether the format always has whole old rows.
+    has_whole_rows: bool,
 }
 
 impl Shape {
@@ -172,6 +180,7 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
         unfit: (0..scan.read.len()).find(|at| metadata(at) == Some(UNFIT)),
         used,
         key_suffices,
+        has_whole_rows: is_binlog(&scan.table),
         has_one_split: super::source(scan)?.splits == 1,
     };
     let format = if keys.is_empty() { "sql-changelog-counts/1" } else { "sql-changelog/1" };

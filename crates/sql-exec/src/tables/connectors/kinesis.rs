@@ -154,7 +154,7 @@ impl Connector for Kinesis {
     fn source(&self, table: &Table, read: &[usize]) -> Result<Source> {
         let extract = |at: usize| -> Option<Extract> {
             Some(match table.metadata_key(at)? {
-                changelog::UNFIT => return None,
+                key if key == changelog::UNFIT || table.is_of_format(key) => return None,
                 "timestamp" => |message| message.arrival.map_or(Value::Null, Value::timestamp),
                 "shard-id" => |message| Value::Text(message.shard.to_owned()),
                 "sequence-number" => |message| Value::Text(message.sequence_number.to_owned()),

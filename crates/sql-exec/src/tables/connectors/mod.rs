@@ -4,7 +4,7 @@ mod blackhole;
 mod datagen;
 #[cfg(feature = "elasticsearch")]
 mod elasticsearch;
-mod filesystem;
+pub(super) mod filesystem;
 mod jdbc;
 #[cfg(feature = "kafka")]
 mod kafka;

@@ -1,13 +1,16 @@
-//! The envelope of Debezium's change events: the row before and after, and the operation.
+//! The envelope of Debezium's change events: the row before and after, and the operation. The rows of
+//! [Canal and Maxwell](super::binlog) are read by the same rules.
 
+use super::binlog::Binlog;
 use super::columns::Columns;
 use super::json::Unfit;
+use super::metadata::Declared;
 use super::{Field, bad, json, scalar};
 use crate::data::Value;
 use crate::tables::options::printable;
 use crate::tables::{Table, changelog};
-use keystead_stream::Result;
 use keystead_stream::engine::Kind;
+use keystead_stream::{Error, Result};
 
 pub(super) const OPTIONS: [&str; 5] = [
     "schema-include",
@@ -30,19 +33,33 @@ pub(super) struct Envelope {
     /// The names of the key's columns, if old rows need no others.
     key: Vec<String>,
     unused: Vec<String>,
+    metadata: Declared,
+    /// `None` for Debezium.
+    binlog: Option<Binlog>,
 }
 
 impl Envelope {
-    pub(super) fn new(table: &Table, prefix: &str) -> Result<Envelope> {
+    pub(super) fn new(table: &Table, prefix: &str, binlog: Option<Binlog>) -> Result<Envelope> {
         let has_schema = table.flag(&format!("{prefix}schema-include"))?.unwrap_or(false);
         let is_normalized = changelog::is_marked(table);
         let key = table.primary_key.iter().filter(|_| is_normalized).map(|at| table.columns[*at].name.clone());
-        Ok(Envelope { has_schema, is_normalized, key: key.collect(), unused: changelog::unused_columns(table) })
+        let (unused, metadata) = (changelog::unused_columns(table), Declared::new(table));
+        Ok(Envelope { has_schema, is_normalized, key: key.collect(), unused, metadata, binlog })
+    }
+
+    /// Appends a change event. As in Flink, an update is a delete and an insert.
+    pub(super) fn wrap(&self, out: &mut Vec<u8>, kind: Kind, row: &[u8]) {
+        let (start, end) = match (&self.binlog, matches!(kind, Kind::Insert | Kind::UpdateAfter)) {
+            (Some(binlog), adds) => binlog.frame(adds),
+            (None, true) => (r#"{"before":null,"after":"#, r#","op":"c"}"#),
+            (None, false) => (r#"{"before":"#, r#","after":null,"op":"d"}"#),
+        };
+        [start.as_bytes(), row, end.as_bytes()].iter().for_each(|part| out.extend_from_slice(part));
     }
 }
 
 /// Sets the columns that are not in the event.
-type Rest<'a> = &'a mut dyn FnMut(&mut Columns) -> Result<()>;
+pub(super) type Rest<'a> = &'a mut dyn FnMut(&mut Columns) -> Result<()>;
 
 pub(super) struct Decoder {
     envelope: Envelope,
@@ -58,12 +75,23 @@ impl Decoder {
         Decoder { envelope, new, old }
     }
 
-    /// Appends the rows of a change event, which are at most two.
+    /// Whether a row replaces the one with its key.
+    pub(super) fn has_key(&self) -> bool {
+        !self.envelope.key.is_empty()
+    }
+
+    /// Appends the rows of a change event.
     pub(super) fn decode(&self, message: &[u8], out: &mut Columns, rest: Rest<'_>) -> Result<()> {
         let (text, Envelope { has_schema, is_normalized, key, .. }) = (scalar::utf8(message)?, &self.envelope);
         let event = if *has_schema && !is_tombstone(&text) { payload(&text)?.unwrap_or("{}") } else { &text };
-        if *is_normalized && is_tombstone(event) {
+        if (*is_normalized || self.envelope.binlog.is_some()) && is_tombstone(event) {
             return Ok(());
+        }
+        let metadata = self.envelope.metadata.values(&text, event, out)?;
+        let rest: Rest<'_> =
+            &mut |out| rest(out).map(|()| metadata.iter().for_each(|(slot, value)| out.set(*slot, value.clone())));
+        if let Some(binlog) = &self.envelope.binlog {
+            return binlog.decode(self, event, out, rest);
         }
         let [before, after, operation] = parts(event, ["before", "after", "op"])?;
         match operation.map(|operation| operation.trim_matches('"')) {
@@ -73,19 +101,18 @@ impl Decoder {
             Some("d") => self.retract(Kind::Delete, before, out, rest).map(drop),
             // A message that an application has written to the database's log.
             Some("m") if *is_normalized => Ok(()),
-            Some("t") => Err(bad("the captured table was truncated, and the event does not name its rows").with_remedy(
-                "empty the sinks and start a new job behind this event; or keep the rows, and launch from a savepoint \
-                 with 'pipeline.on-error' = 'dead-letter'",
-            )),
+            Some("t") => Err(truncated()),
             Some(other) => Err(bad(format!("the operation '{}' is not one of c, r, u and d", printable(other)))),
-            None => Err(bad("the change event has no 'op'").with_remedy("check the option 'debezium-json.schema-include'")),
+            None => {
+                Err(bad("the change event has no 'op'").with_remedy("check the option 'debezium-json.schema-include'"))
+            }
         }
     }
 
     /// Appends a delete for a message that has only a key, if that or `rest` gives the table's key. Compaction may have
     /// removed the event before it.
     pub(super) fn tombstone(&self, key: &[u8], out: &mut Columns, rest: Rest<'_>) {
-        if self.envelope.key.is_empty() {
+        if !self.has_key() || self.envelope.binlog.is_some() {
             return;
         }
         let (key, rows) = (str::from_utf8(key).unwrap_or_default(), out.rows());
@@ -97,7 +124,13 @@ impl Decoder {
         }
     }
 
-    fn update(&self, before: Option<&str>, after: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<()> {
+    pub(super) fn update(
+        &self,
+        before: Option<&str>,
+        after: Option<&str>,
+        out: &mut Columns,
+        rest: Rest<'_>,
+    ) -> Result<()> {
         let is_moved =
             self.retract(Kind::UpdateBefore, before, out, rest)? != self.add(Kind::UpdateAfter, after, out, rest)?;
         // An equal pair would be dropped as no change, but the old row may only lack the values that became NULL.
@@ -112,7 +145,7 @@ impl Decoder {
         Ok(())
     }
 
-    fn add(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
+    pub(super) fn add(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
         let unfit = fill(&self.new, row.ok_or_else(|| bad("an insert or update has no row in 'after'"))?, out, rest)?;
         self.end_row(kind, &unfit, out).map(|()| unfit)
     }
@@ -123,18 +156,23 @@ impl Decoder {
         out.end_row_with(kind, |column| !column.nullable && !may_be_null(&column.name))
     }
 
-    fn retract(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
+    pub(super) fn retract(&self, kind: Kind, row: Option<&str>, out: &mut Columns, rest: Rest<'_>) -> Result<Unfit> {
         let key = &self.envelope.key;
         if row.is_none() && key.is_empty() {
             return Err(bad("an update or delete has no row in 'before'").with_remedy(IDENTITY_REMEDY));
         }
         let unfit = fill(&self.old, row.unwrap_or("{}"), out, rest)?;
         if key.is_empty() {
-            self.end_row(kind, &unfit, out).map_err(|error| error.with_remedy(IDENTITY_REMEDY))?;
+            let remedy =
+                if self.envelope.binlog.is_some() { "set MySQL's binlog_row_image to FULL" } else { IDENTITY_REMEDY };
+            self.end_row(kind, &unfit, out).map_err(|error| error.with_remedy(remedy))?;
             return Ok(unfit);
         }
         out.end_row_with(kind, |column| key.contains(&column.name) && !unfit.contains_key(&column.name)).map_err(
             |error| {
+                if self.envelope.binlog.is_some() {
+                    return error.with_remedy("declare the captured table's own key");
+                }
                 bad("an update or delete has no valid key in 'before'")
                     .at(error.location())
                     .with_remedy("declare the captured table's own key, or set REPLICA IDENTITY FULL in PostgreSQL")
@@ -173,7 +211,7 @@ fn payload(object: &str) -> Result<Option<&str>> {
 }
 
 /// The members with these names, unless they are null.
-fn parts<'a, const N: usize>(object: &'a str, names: [&str; N]) -> Result<[Option<&'a str>; N]> {
+pub(super) fn parts<'a, const N: usize>(object: &'a str, names: [&str; N]) -> Result<[Option<&'a str>; N]> {
     let mut parts = [None; N];
     json::members(object, |name, json| {
         if let Some(at) = names.iter().position(|wanted| *wanted == name) {
@@ -184,11 +222,9 @@ fn parts<'a, const N: usize>(object: &'a str, names: [&str; N]) -> Result<[Optio
     Ok(parts)
 }
 
-/// Appends a change event. As in Flink, an update is a delete and an insert.
-pub(super) fn wrap(out: &mut Vec<u8>, kind: Kind, row: &[u8]) {
-    let (start, end) = match kind {
-        Kind::Insert | Kind::UpdateAfter => (r#"{"before":null,"after":"#, r#","op":"c"}"#),
-        Kind::Delete | Kind::UpdateBefore => (r#"{"before":"#, r#","after":null,"op":"d"}"#),
-    };
-    [start.as_bytes(), row, end.as_bytes()].iter().for_each(|part| out.extend_from_slice(part));
+pub(super) fn truncated() -> Error {
+    bad("the captured table was truncated, and the event does not name its rows").with_remedy(
+        "empty the sinks and start a new job behind this event; or keep the rows, and launch from a savepoint with \
+         'pipeline.on-error' = 'dead-letter'",
+    )
 }

@@ -2,7 +2,7 @@
 
 use super::columns::{Builder, Columns};
 use super::{Field, bad, in_column, scalar};
-use crate::data::{SqlType, Value, decimal};
+use crate::data::{SqlType, Value, decimal, multiset};
 use crate::tables::Table;
 use crate::tables::options::printable;
 use keystead_stream::engine::Kind;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// The rows of an array are one event of the source, which has room for 65,535 records.
-const MAX_ARRAY_ROWS: usize = 10_000;
+pub(super) const MAX_ARRAY_ROWS: usize = 10_000;
 
 pub(in crate::tables) const OPTIONS: [&str; 6] = [
     "read-arrays",
@@ -83,7 +83,7 @@ pub(super) fn not_json(error: serde_json::Error) -> Error {
 
 /// The content of a JSON string, or the text of any other value.
 #[inline]
-fn content(json: &str) -> Result<Cow<'_, str>> {
+pub(super) fn content(json: &str) -> Result<Cow<'_, str>> {
     match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(text) if memchr::memchr(b'\\', text.as_bytes()).is_none() => Ok(Cow::Borrowed(text)),
         Some(_) => serde_json::from_str(json).map(Cow::Owned).map_err(not_json),
@@ -110,7 +110,9 @@ fn whole_part(number: &str, ty: &SqlType) -> Option<i64> {
 fn exact_value(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
     match (json.as_bytes().first(), ty) {
         (Some(b'n'), _) => Ok(Value::Null),
-        (_, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_) | SqlType::Bytes) => composite(json, ty, style),
+        (_, SqlType::Array(_) | SqlType::Map(..) | SqlType::Multiset(_) | SqlType::Row(_) | SqlType::Bytes) => {
+            composite(json, ty, style)
+        }
         (Some(b'-' | b'0'..=b'9'), SqlType::Timestamp(digits)) if style.epoch_millis => {
             let micros = scalar::integer(json.as_bytes()).and_then(|millis| millis.checked_mul(1_000));
             let micros = micros.filter(|micros| *micros > i64::MIN / 2);
@@ -145,12 +147,16 @@ fn composite(json: &str, ty: &SqlType, style: Style) -> Result<Value> {
                 Ok(())
             })?;
         }
-        (Some(b'{'), SqlType::Map(key, element)) => {
+        (Some(b'{'), SqlType::Map(..) | SqlType::Multiset(_)) => {
+            let [key, element] = ty.entry();
             members(json, |name, json| {
                 values.extend([scalar::parse(name.as_bytes(), key)?, value(json, element, style)?]);
                 Ok(())
             })?;
             drop_repeated_keys(&mut values);
+            if let SqlType::Multiset(_) = ty {
+                return multiset::from_entries(&values);
+            }
         }
         (Some(b'['), SqlType::Bytes) => return serde_json::from_str(json).map(Value::Bytes).map_err(|_| mismatch()),
         (Some(b'"'), SqlType::Bytes) if style.hex => {

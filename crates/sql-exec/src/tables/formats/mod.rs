@@ -1,11 +1,13 @@
-//! The formats of lines and messages: CSV, JSON, Debezium's JSON and raw values.
+//! The formats of lines and messages: CSV, JSON, change events in JSON and raw values.
 
+pub(super) mod binlog;
 pub(super) mod columns;
 pub(super) mod csv;
 mod csv_writer;
 mod debezium;
 pub(super) mod json;
 pub(super) mod json_writer;
+pub(super) mod metadata;
 pub(super) mod msgpack;
 mod notations;
 mod raw;
@@ -21,7 +23,7 @@ use columns::Columns;
 use keystead_stream::engine::Kind;
 use keystead_stream::{Error, ErrorKind, Result};
 
-const NAMES: [&str; 4] = ["csv", "json", "debezium-json", "raw"];
+const NAMES: [&str; 6] = ["csv", "json", "debezium-json", binlog::CANAL, binlog::MAXWELL, "raw"];
 
 /// One field of a format, and where its values are.
 #[derive(Clone)]
@@ -63,6 +65,8 @@ impl Format {
             "csv" => &csv::OPTIONS,
             "json" => &json::OPTIONS,
             "debezium-json" => &debezium::OPTIONS,
+            binlog::CANAL => &binlog::CANAL_OPTIONS,
+            binlog::MAXWELL => binlog::MAXWELL_OPTIONS,
             _ => &raw::OPTIONS,
         };
         Ok(options.iter().map(|option| format!("{prefix}{name}.{option}")).chain([format!("{prefix}format")]).collect())
@@ -87,8 +91,10 @@ impl Format {
         let syntax = match name {
             "csv" => Syntax::Csv(csv::Dialect::new(table, &prefix, fields)?),
             "json" => Syntax::Json(json::Style::new(table, &prefix)?),
-            "debezium-json" => {
-                Syntax::Debezium(json::Style::new(table, &prefix)?, debezium::Envelope::new(table, &prefix)?)
+            "debezium-json" | binlog::CANAL | binlog::MAXWELL => {
+                let binlog =
+                    (name != "debezium-json").then(|| binlog::Binlog::new(table, name, &prefix)).transpose()?;
+                Syntax::Debezium(json::Style::new(table, &prefix)?, debezium::Envelope::new(table, &prefix, binlog)?)
             }
             _ => Syntax::Raw { little_endian: raw::check(table, &prefix, fields)? },
         };
@@ -129,7 +135,11 @@ impl Format {
     /// Appends the message for a change of an encoded row.
     #[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "only Kafka takes changelogs"))]
     pub(super) fn wrap(&self, out: &mut Vec<u8>, kind: Kind, row: &[u8]) {
-        if self.is_changelog() { debezium::wrap(out, kind, row) } else { out.extend_from_slice(row) }
+        if let Syntax::Debezium(_, envelope) = &self.syntax {
+            envelope.wrap(out, kind, row)
+        } else {
+            out.extend_from_slice(row)
+        }
     }
 
     /// The line that starts each file, if the format has one.

@@ -120,3 +120,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn canal_and_maxwell_write_an_update_as_a_delete_and_an_insert() {
+    use keystead_stream::engine::Kind;
+    for (name, expected) in [
+        ("canal-json", r#"{"data":[{"a":1}],"type":"DELETE"}{"data":[{"a":2}],"type":"INSERT"}"#),
+        ("maxwell-json", r#"{"data":{"a":1},"type":"delete"}{"data":{"a":2},"type":"insert"}"#),
+    ] {
+        let (table, mut out) = (table(&[SqlType::Int], &[("format", name)]), Vec::new());
+        for (kind, value) in [(Kind::UpdateBefore, 1), (Kind::UpdateAfter, 2)] {
+            format(&table).0.wrap(&mut out, kind, &encode(&table, &[Value::Int(value)]));
+        }
+        assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
+}

@@ -1,5 +1,6 @@
 //! Tests of the connectors, written in SQL and run in the pipeline harness.
 
+mod binlogs;
 mod changelogs;
 mod cloud;
 mod definitions;
@@ -7,6 +8,7 @@ mod files;
 mod json;
 mod launches;
 mod maps;
+mod rolling;
 mod servers;
 mod upgrades;
 mod writers;

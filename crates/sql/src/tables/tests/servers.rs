@@ -179,6 +179,7 @@ mod kafka {
                 ", PRIMARY KEY (k) NOT ENFORCED",
                 "'connector' = 'upsert-kafka', 'key.format' = 'raw', 'value.format' = 'json'",
             ),
+            ("", "'connector' = 'kafka', 'format' = 'canal-json', 'key.format' = 'csv', 'key.fields' = 'k'"),
             ("", "'connector' = 'kafka', 'format' = 'debezium-json', 'key.format' = 'csv', 'key.fields' = 'k'"),
         ] {
             let Some((name, table)) = topic() else { return };

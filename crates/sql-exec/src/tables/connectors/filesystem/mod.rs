@@ -1,11 +1,18 @@
 //! The connector `filesystem`: files in CSV, JSON or Parquet, read in name order and written exactly once.
 
+mod commit;
+mod message;
 mod parquet;
 mod parquet_footer;
 mod parquet_types;
 mod partitions;
+mod parts;
+mod rolling;
 mod sink;
 mod text;
+
+pub use commit::commits_by_watermark;
+pub(crate) use rolling::rolls_files;
 
 use super::{Access, Connector, Metadata, names};
 use crate::data::{Column, SqlType, Value};
@@ -20,14 +27,13 @@ use partitions::Partitions;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const OPTIONS: [&str; 8] = [
+const OPTIONS: [&str; 7] = [
     "path",
     "format",
     "partition.keys",
     "partition.default-name",
     "source.monitor-interval",
     "source.encoding",
-    "sink.rolling-policy.rollover-interval",
     "sink.compression",
 ];
 
@@ -97,7 +103,7 @@ impl Scan {
     /// The columns that follow from a file's path, by their index in the batch.
     fn constants(&self, file: &Path) -> Result<Vec<(usize, Value)>> {
         let constant = |at: usize| match self.table.metadata_key(at) {
-            Some(changelog::UNFIT) => Ok(Value::Null),
+            Some(key) if key == changelog::UNFIT || self.table.is_of_format(key) => Ok(Value::Null),
             Some("file.name") => Ok(Value::Text(file.file_name().unwrap_or_default().to_string_lossy().into_owned())),
             Some(_) => Ok(Value::Text(file.to_string_lossy().into_owned())),
             None => self.spec.partitions.value(file, at).map_err(|error| {
@@ -122,7 +128,7 @@ impl Connector for Filesystem {
             Some("parquet") => names(&parquet::OPTIONS),
             _ => Format::options(table, "")?,
         };
-        Ok([names(&OPTIONS), of_format].concat())
+        Ok([names(&OPTIONS), names(&rolling::OPTIONS), names(&commit::OPTIONS), of_format].concat())
     }
 
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {

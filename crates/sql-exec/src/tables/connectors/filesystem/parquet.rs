@@ -41,6 +41,24 @@ pub(super) fn encode(columns: &[Column], rows: &[Row], compression: Compression)
     Ok(writer.into_inner()?)
 }
 
+/// The content of one file with the rows of files that have the same columns. Empty without any.
+pub(super) fn merge(files: impl Iterator<Item = Result<bytes::Bytes>>, compression: Compression) -> Result<Vec<u8>> {
+    let (properties, mut merged) = (WriterProperties::builder().set_compression(compression).build(), None);
+    for file in files {
+        let reader = ParquetRecordBatchReaderBuilder::try_new(file?)?;
+        let writer = match &mut merged {
+            Some(writer) => writer,
+            None => {
+                merged.insert(ArrowWriter::try_new(Vec::new(), Arc::clone(reader.schema()), Some(properties.clone()))?)
+            }
+        };
+        for batch in reader.build()? {
+            writer.write(&batch?)?;
+        }
+    }
+    Ok(merged.map(ArrowWriter::into_inner).transpose()?.unwrap_or_default())
+}
+
 pub(super) struct Reader {
     scan: Arc<Scan>,
     files: BinaryFiles,

@@ -25,7 +25,7 @@ impl Partitions {
         let keys = table.column_list("partition.keys")?;
         let columns: Vec<(usize, Column)> = keys.into_iter().map(|at| (at, table.columns[at].clone())).collect();
         for (_, Column { name, ty, .. }) in &columns {
-            if name.starts_with(['.', '_']) || matches!(ty, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_)) {
+            if name.starts_with(['.', '_']) || ty.is_nested() {
                 return Err(table
                     .invalid(format!("the column {name:?} cannot name directories"))
                     .with_remedy("partition by a scalar column whose name does not start with `.` or `_`"));
@@ -100,6 +100,16 @@ fn escape(out: &mut Vec<u8>, text: &[u8]) {
             out.push(*byte);
         }
     }
+}
+
+/// The columns and values that directories name, outermost first.
+pub(super) fn named_values(directories: &str) -> Vec<(String, String)> {
+    let text = |escaped: &str| String::from_utf8_lossy(&unescape(escaped.as_bytes())).into_owned();
+    directories
+        .split('/')
+        .filter_map(|name| name.split_once('='))
+        .map(|(column, value)| (text(column), text(value)))
+        .collect()
 }
 
 /// A `%` that starts no escape is text, as other programs may have written it.

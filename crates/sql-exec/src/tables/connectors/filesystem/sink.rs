@@ -1,6 +1,8 @@
-//! Writes each batch as one file per directory. A record's payload is its directories, a zero byte, and its row.
+//! Publishes a batch: as one file for each directory, or as [parts](super::parts) of larger files.
 
-use super::{Spec, parquet};
+use super::message::{Action, Message};
+use super::parts::{self, Parts};
+use super::{Spec, parquet, rolling};
 use crate::data::json::write_object;
 use crate::data::{Column, Row, codec};
 use crate::tables::Table;
@@ -8,13 +10,12 @@ use crate::tables::formats::Field;
 use crate::tables::sink::{Encode, End, Mode, Target};
 use ::parquet::basic::Compression;
 use keystead_connectors::ToFiles;
+use keystead_connectors::store::Store;
 use keystead_stream::engine::{Publisher, Record, contain};
-use keystead_stream::{BatchId, Error, Result};
+use keystead_stream::{BatchId, Error, ErrorKind, Result};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-
-const USUAL_LINGER: Duration = Duration::from_secs(5);
+use std::sync::{Arc, OnceLock};
+use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
     let fields = Field::list(table, spec.stored.clone(), &table.written());
@@ -50,9 +51,21 @@ pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
         out.push(0);
         write_row(row, out)
     });
-    let linger = table.duration("sink.rolling-policy.rollover-interval")?.unwrap_or(USUAL_LINGER);
-    let publisher = Arc::new(Files { files: ToFiles::json(&spec.path), extension, content });
-    Ok(Target { label: spec.label(table), mode: Mode::Changes, encode, end: End::Publish { publisher, linger } })
+    let (front, linger) = rolling::front(table)?;
+    let columns = Vec::from_iter(spec.stored.iter().map(|at| &table.columns[*at]));
+    let dialect = Vec::from_iter(table.options.iter().filter(|(name, _)| name.starts_with("csv.")));
+    let encoding = xxh3_64(&serde_json::to_vec(&(columns, dialect))?) as u32;
+    let header_bytes = if let Content::Lines(header) = &content { header.len() } else { 0 };
+    let publisher = Arc::new(Files {
+        files: ToFiles::json(&spec.path),
+        path: spec.path.to_string_lossy().into_owned(),
+        root: OnceLock::new(),
+        layout: parts::layout(encoding, header_bytes, extension.trim_end_matches(".gz")),
+        extension,
+        content,
+    });
+    let mode = front.map_or(Mode::Changes, Mode::Staged);
+    Ok(Target { label: spec.label(table), mode, encode, end: End::Publish { publisher, linger } })
 }
 
 enum Content {
@@ -63,6 +76,10 @@ enum Content {
 
 struct Files {
     files: ToFiles,
+    path: String,
+    root: OnceLock<Result<Store>>,
+    /// See [`parts::layout`].
+    layout: String,
     extension: &'static str,
     content: Content,
 }
@@ -82,34 +99,90 @@ impl Content {
     }
 }
 
-/// A record's directories and row.
-fn parts<'a>(record: &Record<'a>) -> (&'a [u8], &'a [u8]) {
-    let mut parts = record.payload.splitn(2, |byte| *byte == 0);
-    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
-}
+/// The messages for one directory, and their indexes in the batch.
+type Messages<'a> = (Vec<Message<'a>>, Vec<usize>);
 
-/// The rows of one file, and their indexes in the batch.
-type Rows<'a> = (Vec<&'a [u8]>, Vec<usize>);
-
-fn by_directory<'a>(records: &[Record<'a>]) -> impl Iterator<Item = (Vec<String>, Rows<'a>)> {
-    let mut directories = BTreeMap::<&[u8], Rows<'a>>::new();
-    for (at, (path, row)) in records.iter().map(parts).enumerate() {
-        directories.entry(path).or_default().extend([(row, at)]);
+fn by_directory<'a>(
+    records: &[Record<'a>],
+    is_wanted: fn(&Message<'_>) -> bool,
+) -> impl Iterator<Item = (Vec<String>, Messages<'a>)> {
+    let mut directories = BTreeMap::<&[u8], Messages<'a>>::new();
+    for (at, message) in records.iter().map(|it| Message::read(it.payload)).enumerate().filter(|(_, it)| is_wanted(it))
+    {
+        directories.entry(message.directories).or_default().extend([(message, at)]);
     }
     let names = |path| String::from_utf8_lossy(path).split_terminator('/').map(str::to_owned).collect();
-    directories.into_iter().map(move |(path, rows)| (names(path), rows))
+    directories.into_iter().map(move |(path, messages)| (names(path), messages))
+}
+
+fn bodies<'a>(messages: &[Message<'a>]) -> Vec<&'a [u8]> {
+    messages.iter().map(|message| message.body).collect()
+}
+
+impl Files {
+    /// Carries out what the [stage](rolling) has decided for one directory.
+    fn publish_parts(&self, id: &BatchId, path: &[String], messages: &[Message<'_>]) -> Result<()> {
+        let root = self.root.get_or_init(|| Store::open(&self.path)).clone()?;
+        let parts = Parts {
+            directory: path.iter().try_fold(root, |parent, name| parent.child(name))?,
+            launch: id.launch,
+            layout: &self.layout,
+            is_gzip: self.extension.ends_with(".gz"),
+            compression: if let Content::Parquet(_, compression) = self.content {
+                compression
+            } else {
+                Compression::SNAPPY
+            },
+        };
+        let mut runs = messages
+            .chunk_by(|a, b| matches!((a.action, b.action), (Action::Append(a, _), Action::Append(b, _)) if a == b))
+            .peekable();
+        while let Some(run) = runs.next() {
+            match run[0].action {
+                Action::Append(file, offset) => {
+                    let part = (offset, self.content.of(&bodies(run))?.into());
+                    match runs.next_if(|next| next[0].action == Action::Close(file)) {
+                        Some(_) => parts.close(file, Some(part))?,
+                        None => parts.append(file, part)?,
+                    }
+                }
+                Action::Close(file) => parts.close(file, None)?,
+                Action::Commit => parts.directory.put(&String::from_utf8_lossy(run[0].body), Default::default())?,
+                Action::Row => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn is_impossible(&self, id: &BatchId, path: &[String], messages: &[Message<'_>]) -> Result<bool> {
+        let hidden = messages.iter().any(|it| it.action != Action::Row).then(|| parts::folder_name([0; 2]));
+        self.files.is_impossible(id, self.extension, &[path, hidden.as_slice()].concat())
+    }
 }
 
 impl Publisher for Files {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
-        let files = by_directory(records).map(|(path, (rows, _))| Ok((path, self.content.of(&rows)?)));
-        self.files.publish_encoded(id, self.extension, files)
+        let plain = by_directory(records, |it| it.action == Action::Row);
+        let files = plain.map(|(path, (rows, _))| Ok((path, self.content.of(&bodies(&rows))?)));
+        self.files.publish_encoded(id, self.extension, files)?;
+        for (path, (messages, _)) in by_directory(records, |it| it.action != Action::Row) {
+            match self.publish_parts(id, &path, &messages) {
+                // The directory's rows were refused, so there is nothing to close or commit.
+                Err(error)
+                    if error.kind() != ErrorKind::Unavailable
+                        && !messages.iter().any(Message::has_row)
+                        && self.is_impossible(id, &path, &messages)? => {}
+                published => published?,
+            }
+        }
+        Ok(())
     }
 
     fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
         let (mut refused, failure) = (Vec::new(), |rows: &[&[u8]]| contain(|| self.content.of(rows)).err());
-        for (path, (rows, indexes)) in by_directory(records) {
-            if self.files.is_impossible(id, self.extension, &path)? {
+        for (path, (messages, indexes)) in by_directory(records, |it| it.has_row()) {
+            let rows = bodies(&messages);
+            if self.is_impossible(id, &path, &messages)? {
                 let reason =
                     Error::failed("the row's partition values give a path that is too long or leads through a file");
                 refused.extend(indexes.into_iter().map(|at| (at, reason.clone())));
@@ -121,7 +194,7 @@ impl Publisher for Files {
     }
 
     fn describe_refused(&self, record: &Record<'_>) -> String {
-        let (path, encoded) = parts(record);
+        let Message { directories: path, body: encoded, .. } = Message::read(record.payload);
         let (mut text, mut row) = (path.to_vec(), Row::new());
         match &self.content {
             Content::Parquet(columns, _) if codec::read_row(encoded, &mut row).is_ok() => {

@@ -9,7 +9,6 @@ use crate::tables::{Table, changelog, options};
 use keystead_connectors::kafka::{KafkaMessage, KafkaOffset, KafkaReader, KafkaTopics};
 use keystead_stream::engine::Kind;
 use keystead_stream::{LaneWatermarks, Next, Progress, Result, Timestamp};
-use regex::Regex;
 
 fn splits(table: &Table) -> Result<u32> {
     Ok(table.number("scan.parallelism", 1, 1_024)?.unwrap_or(1) as u32)
@@ -22,8 +21,7 @@ pub(super) fn topics(table: &Table, spec: &Spec) -> Result<KafkaTopics> {
         None if spec.is_upsert || table.option("properties.group.id").is_none() => KafkaOffset::Earliest,
         None => KafkaOffset::Group,
     };
-    let whole = |pattern: &str| Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$"))).ok();
-    let mut topics = match (table.parsed("topic-pattern", "a regular expression", whole)?, table.option("topic")) {
+    let mut topics = match (table.pattern("topic-pattern")?, table.option("topic")) {
         (Some(_), Some(_)) => return Err(table.invalid("the options 'topic' and 'topic-pattern' are both set")),
         (Some(pattern), None) => {
             KafkaTopics::matching(cluster, table.required("topic-pattern")?, move |name| pattern.is_match(name))
@@ -118,7 +116,7 @@ impl Rows {
         let extract = |at: usize| -> Option<Extract> {
             Some(match (table.metadata_key(at)?, &table.columns[at].ty) {
                 (changelog::TOMBSTONE, _) => |message| Value::Bool(message.value.is_none()),
-                (changelog::UNFIT, _) => return None,
+                (key, _) if key == changelog::UNFIT || table.is_of_format(key) => return None,
                 ("topic", _) => |message| Value::Text(message.topic.to_owned()),
                 ("partition", _) => |message| Value::Int(message.partition.into()),
                 ("offset", _) => |message| Value::Int(message.offset),

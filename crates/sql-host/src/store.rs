@@ -65,6 +65,18 @@ impl Store for PeerHost {
         self.once(|node| async move { node.pipelines.replace(session::job::KIND, job, standby, define).await }).await
     }
 
+    async fn replace_objects(&self, changes: &[(&str, Option<&str>, Option<&str>)]) -> session::Result<()> {
+        let replace = &|view: &MetaView| {
+            let rows = changes.iter().map(|(name, old, new)| catalog::replace(view, name, *old, *new));
+            Ok(rows.collect::<Result<Vec<_>, Error>>()?.concat())
+        };
+        self.call(|node| async move {
+            require_version(&node).await?;
+            change_metadata(&node, replace).await
+        })
+        .await
+    }
+
     async fn create_map(&self, map: &str, formats: (KeyFormat, MapCodec)) -> session::Result<()> {
         self.call(|node| async move { change_metadata(&node, &|view| new_sink_map(view, map, formats)).await }).await
     }

@@ -1,5 +1,8 @@
 //! The catalogue: the definitions of tables and views, as plain data.
 
+pub(crate) mod alter;
+pub(crate) mod databases;
+
 use crate::data::Column;
 use crate::syntax::{Name, ObjectKind, quoted, unknown};
 use crate::tables::Table;
@@ -62,8 +65,7 @@ impl Catalog {
 
     /// The entry that a possibly qualified name stands for.
     pub(crate) fn resolve(&self, parts: &[String]) -> Option<&Entry> {
-        let (name, qualifiers) = parts.split_last()?;
-        self.entries.get(name).filter(|_| qualifiers.iter().all(|part| is_default_qualifier(part)))
+        self.entries.get(&databases::key_of(parts)?)
     }
 }
 
@@ -152,12 +154,15 @@ impl TableEntry {
     }
 
     fn to_sql(&self, name: &str) -> String {
-        let mut elements = Vec::new();
+        let (mut elements, mut options) = (Vec::new(), self.table.redacted().options);
         for (column, computed) in &self.columns {
             let mut words = vec![quoted(&column.name)];
             if computed.is_none() {
                 let is_real = column.ty == crate::data::SqlType::Float && managed::is_managed(&self.table);
                 let ty = if is_real { "REAL".to_owned() } else { column.ty.to_string() };
+                let zoned = [managed::ZONED, &column.name].concat();
+                let is_instant = !column.ty.is_nested() && options.remove(&zoned).is_some_and(|it| it == "true");
+                let ty = if is_instant { ty.replace("TIMESTAMP", "TIMESTAMP_LTZ") } else { ty };
                 words.push(format!("{ty}{}", if column.nullable { "" } else { " NOT NULL" }));
             }
             words.extend(self.extras(&column.name));
@@ -169,7 +174,6 @@ impl TableEntry {
             let mode = if managed::enforces_key(&self.table) { "" } else { " NOT ENFORCED" };
             elements.push(format!("PRIMARY KEY ({}){mode}", key.join(", ")));
         }
-        let mut options = self.table.redacted().options;
         if managed::is_managed(&self.table) {
             let implied = ["connector", managed::MANAGED, managed::KEY_ENFORCED];
             options.retain(|name, _| !implied.contains(&name.as_str()) && !name.starts_with(managed::DEFAULT));
@@ -188,6 +192,6 @@ impl TableEntry {
     }
 }
 
-fn string(text: &str) -> String {
+pub(crate) fn string(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

@@ -3,17 +3,22 @@
 
 use super::infer;
 use super::table::GridTable;
+use crate::catalog::databases::key_of;
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
-use crate::functions::Functions;
+use crate::functions::{Functions, zoned};
 use crate::planner::{self, Tables};
 use crate::session::{MapInfo, Objects, Result, SYSTEM_TABLES, Shared, Source};
 use crate::syntax::Query;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
-use datafusion::datasource::MemTable;
+use datafusion::common::TableReference;
 use datafusion::datasource::empty::EmptyTable;
+use datafusion::datasource::{MemTable, ViewTable, provider_as_source};
+use datafusion::logical_expr::LogicalPlanBuilder;
 use keystead_sql_direct::Target;
+use keystead_sql_exec::data::instants;
+use keystead_sql_exec::plan::zones;
 use keystead_stream::engine::MapCodec;
 use std::sync::Arc;
 
@@ -40,20 +45,25 @@ pub(super) async fn resolve(
         let map = target.map().to_owned();
         shared.host.check_source(&Source::Map(map.clone()))?;
         shared.host.note_use(&target.table);
+        let columns = target.table.physical();
+        let types = Vec::from_iter(columns.iter().map(|it| zones::column_type(&target.table, it, functions.zone())));
         // The first INSERT creates a table's map.
-        if !maps.iter().any(|present| present.name == map) {
-            return Ok(Some(Arc::new(EmptyTable::new(arrow::schema(target.table.physical())))));
+        let stored: Arc<dyn TableProvider> = match maps.iter().any(|present| present.name == map) {
+            true => Arc::new(GridTable::new(shared, functions, Source::Map(map), target)),
+            false => Arc::new(EmptyTable::new(arrow::schema(columns))),
+        };
+        if !types.iter().any(instants::has_any) {
+            return Ok(Some(stored));
         }
-        Ok(Some(Arc::new(GridTable::new(shared, functions, Source::Map(map), target))))
+        let scan = LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(stored), None)?.build()?;
+        let marked = zoned::map_columns(scan, |at, value, _| zoned::mark(value, &types[at], functions))?;
+        Ok(Some(Arc::new(ViewTable::new(marked, None))))
     };
     for name in names {
-        let parts: Vec<&str> = name.iter().map(String::as_str).collect();
-        // Postgres clients qualify names with their default schema.
-        let entry = if let [own] | ["public", own] = parts[..] {
-            catalog.entries.get(own).map(|entry| (own, entry))
-        } else {
-            None
-        };
+        let key = key_of(&name);
+        let parts: Vec<&str> =
+            key.as_deref().map_or_else(|| name.iter().map(String::as_str).collect(), |key| vec![key]);
+        let entry = key.as_deref().and_then(|own| Some((own, objects.catalog.entries.get(own)?)));
         let provider = match entry {
             Some((own, Entry::Table(entry))) if entry.columns.iter().any(|(_, computed)| computed.is_some()) => {
                 let select = |(column, computed): &(Column, Option<String>)| match computed {

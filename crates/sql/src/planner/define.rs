@@ -13,7 +13,7 @@ use keystead_stream::Result;
 use std::collections::BTreeSet;
 
 /// The option that holds `PARTITIONED BY`.
-const PARTITION_KEYS: &str = "partition.keys";
+pub(super) const PARTITION_KEYS: &str = "partition.keys";
 
 pub(super) fn entry(create: &Create, resolver: &mut Resolver<'_>) -> Result<Entry> {
     let mut view = |names: &[Name], query: &Query| -> Result<ViewEntry> {
@@ -117,7 +117,7 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
     let partition_keys: Vec<&str> = partition_keys.iter().map(|key| columns[*key].name.as_str()).collect();
     let partitioning = (!partition_keys.is_empty()).then(|| (PARTITION_KEYS.to_owned(), partition_keys.join(",")));
     let options =
-        syntax.options.iter().map(|(key, value)| (key.text.clone(), value.clone())).chain(partitioning).collect();
+        syntax.all_options().map(|(key, value)| (key.text.clone(), value.clone())).chain(partitioning).collect();
     columns.extend(metadata_columns);
     let table = Table { name: name.text.clone(), columns, metadata, primary_key, options };
     tables::check(&table).map_err(|error| {
@@ -131,7 +131,7 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
 }
 
 /// Merges in the table that `LIKE` names.
-fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSyntax> {
+pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSyntax> {
     let Some((like, choices)) = &own.like else { return Ok(own.clone()) };
     let Entry::Table(base) = catalog.find(like)? else {
         return Err(invalid(format!("LIKE needs a table, but `{}` is a view", like.text)).at(like.location()));
@@ -179,6 +179,13 @@ fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSyntax> {
         merged.primary_key = base.primary_key().into_iter().map(named).collect();
     }
     for (key, value) in &base.table.options {
+        // This is a part of a column's type.
+        if let Some(column) = key.strip_prefix(tables::managed::ZONED) {
+            let has = |table: &TableSyntax| table.columns.iter().any(|(name, _)| name.text == column);
+            let is_inherited = has(&merged) && !has(own) && own.options.iter().all(|(own, _)| own.text != *key);
+            merged.options.extend(is_inherited.then(|| (named(key), value.clone())));
+            continue;
+        }
         let (feature, has_own) = match key.as_str() {
             PARTITION_KEYS => (Feature::Partitions, !own.partition_keys.is_empty()),
             _ => (Feature::Options, own.options.iter().any(|(own, _)| own.text == *key)),

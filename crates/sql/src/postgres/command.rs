@@ -1,7 +1,7 @@
 //! Tells Postgres' own statements from those in Keystead's dialect.
 
 use super::catalog;
-use crate::syntax::{self, Grid, GridStatement, Show, Statement};
+use crate::syntax::{self, Grid, GridStatement, Show, Statement, Written};
 use keystead_pg::codec::copy::Options;
 use keystead_pg::query::Outline;
 use keystead_pg::server::wire::{Failure, Result};
@@ -11,7 +11,8 @@ use keystead_pg::syntax::{Control, CopyTo, Parser};
 use keystead_sql_direct::plan::Template;
 
 pub(super) enum Command {
-    Own(Box<Statement>),
+    /// Parsed for the default database.
+    Own(Box<Statement>, Written),
     /// A query of `pg_catalog`, in Postgres' dialect.
     Catalog(Box<catalog::Query>),
     Control(Control),
@@ -31,7 +32,7 @@ impl Command {
     pub(super) fn for_connection(text: &str) -> Result<Vec<(Option<Template>, server::Command)>> {
         let convert = |(command, piece)| match command {
             Command::Control(control) => (None, server::Command::Control(control)),
-            own @ Command::Own(_) => (Template::of(piece), server::Command::Other(Box::new(own))),
+            own @ Command::Own(..) => (Template::of(piece), server::Command::Other(Box::new(own))),
             other => (None, server::Command::Other(Box::new(other))),
         };
         Ok(Command::parse(text)?.into_iter().map(convert).collect())
@@ -53,7 +54,8 @@ impl Command {
             commands.push((command, is_local, piece));
         }
         let has_own = commands.iter().any(|(command, ..)| command.is_none());
-        let mut own = if has_own { syntax::parse(&(own + &text[copied..]))? } else { Vec::new() }.into_iter();
+        own.push_str(&text[copied..]);
+        let mut own = if has_own { syntax::parse(&own)? } else { Vec::new() }.into_iter().zip(Written::all(&own)?);
         let complete = |(command, is_local, piece): (Option<_>, _, _)| {
             command.or_else(|| Some(Command::of_own(own.next()?, is_local))).map(|command| (command, piece))
         };
@@ -79,14 +81,14 @@ impl Command {
             .transpose()
     }
 
-    fn of_own(statement: Statement, is_local: bool) -> Command {
+    fn of_own((statement, written): (Statement, Written), is_local: bool) -> Command {
         match statement {
             Statement::Set(Some((key, value))) if Settings::knows(&key) => {
                 Command::Set { key, value: Some(value), is_local }
             }
             Statement::Reset(Some(key)) if Settings::knows(&key) => Command::Set { key, value: None, is_local },
             Statement::Show(Show::Setting(key)) if Settings::knows(&key) => Command::Show(key),
-            other => Command::Own(Box::new(other)),
+            other => Command::Own(Box::new(other), written),
         }
     }
 }
@@ -109,7 +111,7 @@ impl Parsed for Command {
             }
         }
         match self {
-            Command::Own(statement) => count(statement),
+            Command::Own(statement, _) => count(statement),
             Command::Catalog(query) => query.own.as_ref().map_or(query.outline.parameters, Command::parameters),
             _ => 0,
         }
@@ -117,7 +119,7 @@ impl Parsed for Command {
 
     fn is_query(&self) -> bool {
         match self {
-            Command::Own(statement) => match &**statement {
+            Command::Own(statement, _) => match &**statement {
                 Statement::Grid(grid) => grid.subscription().is_some(),
                 other => matches!(other, Statement::Query(_)),
             },

@@ -9,7 +9,7 @@ use keystead_pg::server::wire::{Failure, Result};
 
 pub(super) fn as_own(text: &str, outline: &Outline) -> Option<Command> {
     let statement = outline.may_be_own.then(|| crate::syntax::parse(text))?.ok()?.pop()?;
-    Some(Command::Own(Box::new(statement)))
+    Some(Command::Own(Box::new(statement), crate::syntax::Written::all(text).ok()?.pop()?))
 }
 
 /// The command that is meant. This depends on the grid's objects, so a prepared statement asks each time.
@@ -26,6 +26,7 @@ pub(super) async fn choose<'a>(
             return query.own.as_ref().ok_or_else(|| Failure::new("0A000", message));
         }
     }
-    let Some(own @ Command::Own(statement)) = &query.own else { return Ok(command) };
+    let Some(own @ Command::Own(statement, written)) = &query.own else { return Ok(command) };
+    let statement = &session.in_database(statement, written)?;
     Ok(if Box::pin(session.shape(statement, parameters)).await.is_ok() { own } else { command })
 }

@@ -74,14 +74,18 @@ impl server::Session for Context {
         let command = dialect::choose(&mut self.session, command, &Arguments::placeholders(types).parameters).await?;
         let inferred: Vec<(usize, Type)> = match command {
             _ if !types.contains(&Type::UNKNOWN) => return Ok(()),
-            Command::Own(statement) => {
+            Command::Own(statement, written) => {
+                let statement = &self.session.in_database(statement, written)?;
                 let types = match &**statement {
                     Statement::Query(query) => self.session.parameter_types(query).await?,
                     other => self.session.written_types(other).await?,
                 };
                 let zones = self.session.zones(statement).await?;
-                let zoned =
-                    |at, ty| if ty == Type::TIMESTAMP && zones.has_parameter(at) { Type::TIMESTAMPTZ } else { ty };
+                let zoned = |at, ty| match ty {
+                    Type::TIMESTAMP if self.session.zone().is_some() => Type::TEXT,
+                    Type::TIMESTAMP if zones.has_parameter(at) => Type::TIMESTAMPTZ,
+                    _ => ty,
+                };
                 types.iter().map(|(at, ty)| (*at, zoned(*at, Type::of(ty)))).collect()
             }
             Command::Catalog(query) => query
@@ -103,7 +107,10 @@ impl server::Session for Context {
     ) -> Result<Option<Vec<Field>>> {
         let command = dialect::choose(&mut self.session, own(command)?, &arguments.parameters).await?;
         let rows = match command {
-            Command::Own(statement) => self.session.shape(statement, &arguments.parameters).await?,
+            Command::Own(statement, written) => {
+                let statement = &self.session.in_database(statement, written)?;
+                self.session.shape(statement, &arguments.parameters).await?
+            }
             Command::Catalog(query) => {
                 let snapshot = self.snapshot(query, false, settings).await?;
                 return query.fields(&self.session.shared, &snapshot, arguments).await.map(Some);
@@ -118,7 +125,8 @@ impl server::Session for Context {
         let command = dialect::choose(&mut self.session, own(command)?, &arguments.parameters).await?;
         let Client { messages, writer, transaction } = client;
         let outcome = match command {
-            Command::Own(statement) => {
+            Command::Own(statement, written) => {
+                let statement = &self.session.in_database(statement, written)?;
                 if is_write(statement) {
                     transaction.write(writer)?;
                 } else if matches!(**statement, Statement::Reset(None)) {
@@ -184,7 +192,8 @@ impl Context {
         }
         let mut fields = results::fields_of(&rows, formats)?;
         let timestamps = Vec::from_iter(fields.iter_mut().filter(|field| field.ty == Type::TIMESTAMP));
-        if let (Command::Own(statement), false) = (command, timestamps.is_empty()) {
+        if let (Command::Own(statement, written), false) = (command, timestamps.is_empty()) {
+            let statement = &self.session.in_database(statement, written)?;
             let zones = self.session.zones(statement).await?;
             timestamps.into_iter().filter(|it| zones.has_column(&it.name)).for_each(|it| it.ty = Type::TIMESTAMPTZ);
         }

@@ -2,6 +2,7 @@
 
 use super::{Error, Result};
 use crate::batch::MAP_CONNECTOR;
+use crate::catalog::databases::key_of;
 use crate::catalog::{Catalog, Entry};
 use crate::plan::{Op, Plan};
 use crate::planner;
@@ -107,6 +108,10 @@ pub(super) fn of_plan(plan: &Plan, is_stored: impl Fn(&Table) -> bool) -> Result
             | Op::Join(_)
             | Op::Match(_)
             | Op::Process(_)
+            | Op::SortedOver(_)
+            | Op::Stamp(_)
+            | Op::Watermark
+            | Op::Retime { .. }
             | Op::Collect => continue,
             _ => unreachable!("every operator is listed"),
         };
@@ -126,7 +131,7 @@ pub(super) fn of_object(name: &str, entry: &Entry, catalog: &Catalog) -> Result<
     let of_name = |parts: &Vec<String>| match &parts[..] {
         [schema, pipeline, _] if schema == "state" => Ok((Role::Read, Resource::Pipeline(pipeline.clone()))),
         [schema, _] if schema == "system" => Ok((Role::Read, Resource::Any)),
-        [.., name] => of_leaf(name, catalog.resolve(parts)),
+        [.., name] => of_leaf(key_of(parts).as_ref().unwrap_or(name), catalog.resolve(parts)),
         [] => Ok((Role::Read, Resource::Grid)),
     };
     read.iter().map(of_name).collect()

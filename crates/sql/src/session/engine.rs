@@ -231,6 +231,7 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
     let (controls, mut block) = (blocks::controls(&pieces, &statements)?, Block::default());
     let parameters: Vec<Parameter> = request.parameters.iter().map(|json| parameter(json)).collect::<Result<_>>()?;
     let mut session = Session::new(shared, State::decode(&request.session)?);
+    let mut written = Vec::new();
     let mut known = session.state.clone();
     // If the receiver has gone, the caller drops this future.
     let send = |reply| replies.send(Ok(reply)).map(drop);
@@ -244,6 +245,13 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
                 return Ok(outcome);
             } else if statements.is_empty() {
                 statements = syntax::parse(&request.script)?;
+            }
+            let scope = session.scope(pieces[at]).await?;
+            if scope != syntax::Scope::default() {
+                if written.is_empty() {
+                    written = syntax::Written::all(&request.script)?;
+                }
+                statements[at] = written[at].parse(scope)?;
             }
             session.execute(&statements[at], &parameters).await
         });

@@ -166,9 +166,24 @@ impl Guard {
     }
 
     pub(super) async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()> {
+        // This type would keep a peer of 0.1.1 from reading the catalogue, and the other way shuts such peers out.
+        if new.is_some_and(|json| json.contains(r#"{"multiset":"#)) && self.host.store().is_some() {
+            return self.replace_objects(&format!("table:{name}"), &[(name, old, new)]).await;
+        }
         self.check(Role::Admin, &Resource::Grid)?;
         let action = if new.is_some() { "sql.create" } else { "sql.drop" };
         self.audited(action, &format!("table:{name}"), self.host.replace_object(name, old, new)).await
+    }
+
+    /// See [`Store::replace_objects`]. The audit log has the last change.
+    pub(super) async fn replace_objects(
+        &self,
+        resource: &str,
+        changes: &[(&str, Option<&str>, Option<&str>)],
+    ) -> Result<()> {
+        self.check(Role::Admin, &Resource::Grid)?;
+        let action = if matches!(changes, [.., (_, _, Some(_))]) { "sql.create" } else { "sql.drop" };
+        self.audited(action, resource, self.any_store()?.replace_objects(changes)).await
     }
 
     pub(super) async fn name_function(&self, name: &str, function: Option<&str>) -> Result<()> {

@@ -3,6 +3,7 @@
 
 mod access;
 mod blocks;
+mod catalog;
 mod engine;
 mod error;
 mod functions;

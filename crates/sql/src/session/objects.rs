@@ -4,12 +4,15 @@ use super::access::{self, is_external};
 use super::statements::is_streaming;
 use super::views::Contents;
 use super::{Error, Outcome, Resource, Result, Role, Session};
-use crate::catalog::{Catalog, Entry};
+use crate::catalog::databases::Database;
+use crate::catalog::{Catalog, Entry, TableEntry};
+use crate::data::Column;
 use crate::functions::Functions;
 use crate::planner;
-use crate::syntax::{Create, Definition, Name, ObjectKind, Statement};
+use crate::syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
 use crate::tables::{Table, managed};
 use keystead_index::Definition as Index;
+use keystead_sql_exec::plan::zones;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
@@ -22,7 +25,7 @@ const FORMAT: u32 = 1;
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Stored {
     format: u32,
-    entry: Entry,
+    pub(super) entry: Entry,
     /// The map that holds a materialized view's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) result: Option<Table>,
@@ -40,10 +43,18 @@ pub(super) struct Stored {
     /// Every peer reads this member, also one without SQL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) indexes: Vec<Index>,
+    /// The options for the `TIMESTAMP_LTZ` columns of its table or result. Here a peer of 0.1.1 does not see them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) zoned: BTreeMap<String, String>,
+    /// The time zone of a materialized view's job, unless it is UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) zone: Option<String>,
 }
 
 impl Stored {
-    pub(super) fn new(entry: Entry, result: Option<Table>) -> Self {
+    pub(super) fn new(mut entry: Entry, result: Option<Table>) -> Self {
+        let zoned =
+            if let Entry::Table(it) = &mut entry { zones::take_columns(&mut it.table) } else { BTreeMap::new() };
         Stored {
             format: FORMAT,
             entry,
@@ -53,6 +64,8 @@ impl Stored {
             redis_prefix: None,
             created_ms: None,
             indexes: Vec::new(),
+            zoned,
+            zone: None,
         }
     }
 
@@ -102,6 +115,8 @@ pub(crate) struct Objects {
     pub(crate) indexes: BTreeMap<String, Vec<Index>>,
     /// Set if all sessions see these objects at this version of the metadata.
     pub(super) version: Option<u64>,
+    /// Without the default one. Each has its stored text.
+    pub(super) databases: BTreeMap<String, (Database, String)>,
     definitions: BTreeMap<String, String>,
 }
 
@@ -116,19 +131,23 @@ impl Objects {
             if access::is_unchanged(table, &stored.table))
     }
 
+    pub(super) fn stored_names(&self) -> impl Iterator<Item = &String> {
+        self.definitions.keys()
+    }
+
     pub(super) fn definition(&self, name: &str) -> Option<&str> {
         self.definitions.get(name).map(String::as_str)
     }
 }
 
-fn keyword(kind: ObjectKind) -> String {
+pub(super) fn keyword(kind: ObjectKind) -> String {
     kind.to_string().to_uppercase()
 }
 
 impl Session {
     /// The peer's sessions share the decoded catalogue until the metadata changes.
     pub(crate) async fn objects(&self) -> Result<Arc<Objects>> {
-        let is_shared = self.state.temporary.is_empty() && self.state.functions.is_empty();
+        let is_shared = self.zone().is_none() && self.state.temporary.is_empty() && self.state.functions.is_empty();
         let version = if is_shared { self.shared.host.metadata_version().await? } else { None };
         let Some(version) = version else { return self.decode_objects().await.map(Arc::new) };
         if let Some(objects) = self.shared.decoded().lock().as_ref().filter(|known| known.version == Some(version)) {
@@ -140,11 +159,17 @@ impl Session {
     }
 
     async fn decode_objects(&self) -> Result<Objects> {
-        let definitions = self.shared.host.objects().await?;
+        let (mut definitions, mut databases) = (self.shared.host.objects().await?, BTreeMap::new());
+        definitions.retain(|key, text| {
+            Database::decode(key, text).map(|(name, it)| databases.insert(name, (it, text.clone()))).is_none()
+        });
         let (mut catalog, mut results, mut following) = (Catalog::default(), BTreeMap::new(), BTreeMap::new());
         let mut indexes = BTreeMap::new();
         for (name, text) in definitions.iter().filter(|(name, _)| !self.state.temporary.contains_key(*name)) {
-            let Stored { entry, result, follows, indexes: own, .. } = Stored::decode(name, text)?;
+            let Stored { mut entry, mut result, zoned, follows, indexes: own, .. } = Stored::decode(name, text)?;
+            if let (Entry::Table(TableEntry { table, .. }), _) | (_, Some(table)) = (&mut entry, &mut result) {
+                table.options.extend(zoned);
+            }
             indexes.extend((!own.is_empty()).then(|| (name.clone(), own)));
             following.extend((!follows.is_empty()).then(|| (name.clone(), follows)));
             catalog.entries.insert(name.clone(), entry);
@@ -153,8 +178,18 @@ impl Session {
         catalog.entries.extend(self.state.temporary.clone());
         let is_zoned = |table: &Table| table.options.keys().any(|key| key.starts_with(managed::ZONED));
         let has_zones = catalog.entries.values().any(|entry| matches!(entry, Entry::Table(it) if is_zoned(&it.table)));
-        let functions = self.callable();
-        Ok(Objects { catalog, functions, results, following, has_zones, indexes, version: None, definitions })
+        let functions = self.callable().in_zone(self.zone());
+        Ok(Objects {
+            catalog,
+            functions,
+            results,
+            following,
+            has_zones,
+            indexes,
+            version: None,
+            databases,
+            definitions,
+        })
     }
 
     /// The objects that listings show: the temporary ones, and those that the caller could query.
@@ -233,12 +268,7 @@ impl Session {
         {
             self.check_definition(&like.text, objects.catalog.find(like)?, &objects.catalog)?;
         }
-        let entry = match &create.definition {
-            Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
-                self.batch(query, &objects).await?.define(create)?
-            }
-            _ => planner::define(create, &objects.catalog, &objects.functions)?,
-        };
+        let entry = self.define(create, &objects).await?;
         if matches!(&entry, Entry::Table(entry) if is_external(&entry.table)) {
             self.check_administrator()?;
         }
@@ -254,6 +284,25 @@ impl Session {
             self.shared.host.replace_object(name, objects.definition(name), Some(&stored.encode()?)).await?;
         }
         Ok(done)
+    }
+
+    /// The entry of a table or plain view.
+    pub(super) async fn define(&self, create: &Create, objects: &Objects) -> Result<Entry> {
+        Ok(match &create.definition {
+            Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
+                self.batch(query, objects).await?.define(create)?
+            }
+            _ => planner::define(create, &objects.catalog, &objects.functions)?,
+        })
+    }
+
+    /// The columns of a streaming or batch query.
+    pub(super) async fn columns_of(&self, query: &Query, objects: &Objects) -> Result<Vec<Column>> {
+        let view = Definition::View { columns: Vec::new(), query: Query::clone(query) };
+        Ok(self
+            .define(&Create::replacing(&Name { text: String::new(), line: 1, column: 1 }, view), objects)
+            .await?
+            .columns())
     }
 
     /// Checks that an object is what a `DROP` takes it for.
@@ -315,6 +364,15 @@ mod tests {
         r#"timestamp":3},"nullable":true},null],[{"name":"twice","ty":"int","nullable":true},"id * 2"]],"waterm"#,
         r#"ark":["ts","ts"]}}}"#,
     );
+
+    #[test]
+    fn an_instant_leaves_the_entry_as_older_peers_know_it() {
+        let text = "CREATE TABLE t (id INT, ts TIMESTAMP_LTZ(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
+        let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
+        let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
+        let golden = [&GOLDEN[..GOLDEN.len() - 1], r#","zoned":{"zoned.ts":"true"}}"#].concat();
+        assert_eq!(Stored::new(entry, None).encode(), Ok(golden));
+    }
 
     #[test]
     fn a_stored_definition_has_golden_text() {

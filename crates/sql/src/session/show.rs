@@ -2,25 +2,22 @@
 
 use super::{Error, Outcome, Result, Rows, Session};
 use crate::batch;
+use crate::catalog::databases::{DEFAULT_CATALOG, DEFAULT_DATABASE};
 use crate::data::{Column, SqlType, Value};
-use crate::syntax::{Name, ObjectKind, Show};
+use crate::syntax::{Listing, Name, ObjectKind, Pattern, Show, quoted};
+use datafusion::arrow::array::StringArray;
+use datafusion::arrow::compute::kernels::comparison::{ilike, like};
+use futures::TryStreamExt;
 use keystead_stream::Timestamp;
+use std::collections::BTreeSet;
 
 const TAG: &str = "SHOW";
 
 impl Session {
     pub(super) async fn show(&self, show: &Show) -> Result<Outcome> {
         Ok(match show {
-            Show::Tables => {
-                let entries = self.visible().await?;
-                let mut names: std::collections::BTreeSet<String> = entries.into_keys().collect();
-                names.extend(self.shared.host.maps().await?.into_iter().map(|map| map.name));
-                Outcome::text(TAG, ["table name"], names.into_iter().map(|name| [name]))
-            }
-            Show::Views => {
-                let entries = self.visible().await?.into_iter();
-                let views = entries.filter(|(_, entry)| entry.kind() != ObjectKind::Table);
-                Outcome::text(TAG, ["view name"], views.map(|(name, _)| [name]))
+            Show::Tables | Show::Views => {
+                self.show_objects(self.state.database.as_deref(), *show == Show::Views).await?
             }
             Show::Functions => {
                 let names = self.objects().await?.functions.names();
@@ -32,6 +29,9 @@ impl Session {
                 let entry = objects.catalog.find(name)?;
                 self.check_definition(&name.text, entry, &objects.catalog)?;
                 let mut text = entry.to_sql(&name.text);
+                if let (Some(database), own) = objects.split(&name.text) {
+                    text = text.replacen(&quoted(&name.text), &format!("{}.{}", quoted(database), quoted(own)), 1);
+                }
                 if let (crate::catalog::Entry::MaterializedView(view), Some(prefix)) =
                     (entry, objects.prefix_of(&name.text)?)
                     && let Some(at) = text.rfind(&view.query).and_then(|end| text[..end].rfind("AS"))
@@ -48,6 +48,58 @@ impl Session {
                 Outcome::text(TAG, [key], [[value]])
             }
         })
+    }
+
+    async fn show_objects(&self, database: Option<&str>, only_views: bool) -> Result<Outcome> {
+        let (objects, entries) = (self.objects().await?, self.visible().await?.into_iter());
+        let mut names: BTreeSet<String> = entries
+            .filter(|(_, entry)| !only_views || entry.kind() != ObjectKind::Table)
+            .map(|(name, _)| name)
+            .collect();
+        if !only_views {
+            names.extend(self.shared.host.maps().await?.into_iter().map(|map| map.name));
+        }
+        let own = names.iter().map(|name| objects.split(name)).filter(|(place, _)| *place == database);
+        Ok(Outcome::text(
+            TAG,
+            [if only_views { "view name" } else { "table name" }],
+            own.map(|(_, name)| [name.to_owned()]),
+        ))
+    }
+
+    pub(super) async fn list(&mut self, listing: &Listing, pattern: Option<&Pattern>) -> Result<Outcome> {
+        let (objects, one) =
+            (self.objects().await?, |column, name: &str| Outcome::text(TAG, [column], [[name.to_owned()]]));
+        let mut outcome = match listing {
+            Listing::Catalogs => one("catalog name", DEFAULT_CATALOG),
+            Listing::CurrentCatalog => one("current catalog name", DEFAULT_CATALOG),
+            Listing::CurrentDatabase => {
+                one("current database name", self.state.database.as_deref().unwrap_or(DEFAULT_DATABASE))
+            }
+            Listing::Databases => {
+                let names = objects.databases.keys().cloned().chain([DEFAULT_DATABASE.to_owned()]);
+                Outcome::text(TAG, ["database name"], BTreeSet::from_iter(names.map(|name| [name])))
+            }
+            Listing::Database(name) => self.describe_database(name, &objects)?,
+            Listing::Modules { is_full: false } => one("module name", "core"),
+            Listing::Modules { .. } => {
+                Outcome::text(TAG, ["module name", "used"], [["core", "true"].map(str::to_owned)])
+            }
+            Listing::Empty(column) => Outcome::text(TAG, [column], []),
+            Listing::Objects { database, only_views } => {
+                self.show_objects(objects.database(database)?, *only_views).await?
+            }
+            Listing::Other(statement) => self.execute_inner(statement).await?,
+        };
+        if let Some((pattern, rows)) = pattern.zip(outcome.rows.as_mut()) {
+            let (all, compare) =
+                ((&mut rows.changes).try_concat().await?, if pattern.ignores_case { ilike } else { like });
+            let names = all.iter().map(|(_, row)| if let Value::Text(name) = &row[0] { name.as_str() } else { "" });
+            let matches = compare(&StringArray::from_iter_values(names), &StringArray::new_scalar(&pattern.text))?;
+            let kept = all.into_iter().zip(matches.values()).filter(|(_, is_like)| *is_like != pattern.is_negated);
+            *rows = Rows::of(rows.columns.clone(), kept.map(|((_, row), _)| row).collect());
+        }
+        Ok(outcome)
     }
 
     async fn show_jobs(&self) -> Result<Outcome> {

@@ -36,6 +36,9 @@ pub(crate) struct State {
     /// The temporary names of functions.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) functions: BTreeMap<String, String>,
+    /// The current database, unless it is the default one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) database: Option<String>,
 }
 
 fn own_name(key: &str) -> Option<&'static str> {

@@ -33,8 +33,7 @@ pub(crate) fn is_streamed(entry: &Entry) -> bool {
 
 /// Whether a query reads, through views, a table that is not stored in the grid, or a process function.
 pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
-    let streams =
-        |name: &Vec<String>| matches!(&name[..], [name] if catalog.entries.get(name).is_some_and(is_streamed));
+    let streams = |name: &Vec<String>| catalog.resolve(name).is_some_and(is_streamed);
     let (tables, has_process) = planner::reads(query, catalog)?;
     Ok(has_process || tables.iter().any(streams))
 }
@@ -52,6 +51,7 @@ impl Session {
 
     pub(crate) async fn execute(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
         self.shared.host.check_session()?;
+        self.check_parameters(parameters)?;
         match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
@@ -98,7 +98,7 @@ impl Session {
             Statement::StopJob { job, with_savepoint: true, .. } => self.savepoint(job, None, true).await,
             Statement::StopJob { job, .. } => self.stop(job).await,
             Statement::CreateSavepoint { job, path } => self.savepoint(job, path.as_deref(), false).await,
-            Statement::Transaction(word) if matches!(word.as_str(), "DISCARD" | "DEALLOCATE" | "USE") => {
+            Statement::Transaction(word) if matches!(word.as_str(), "DISCARD" | "DEALLOCATE") => {
                 Err(Error::invalid(format!("{word} is not supported"), "leave it out"))
             }
             Statement::Transaction(word) => {
@@ -183,6 +183,10 @@ impl Session {
         let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &objects.functions);
         settings.writers.seed = Some(host.random());
         if host.has_older_peers() {
+            if settings.zone().is_some() {
+                let cause = "a peer still runs 0.1.1, whose only time zone is UTC";
+                return Err(Error::invalid(cause, "upgrade all peers, or RESET 'table.local-time-zone'"));
+            }
             settings.suit_older_peers();
         }
         let saved = savepoint.and_then(|savepoint| Some((savepoint.job.as_ref()?, savepoint.options)));
@@ -222,6 +226,10 @@ impl Session {
             plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
         }
         let plan = plan?;
+        if let Some(form) = upgrades::new_query_form(&plan.nodes).filter(|_| host.has_older_peers()) {
+            let cause = format!("a peer still runs 0.1.1, which lacks {form}");
+            return Err(crate::syntax::refuse(cause, "upgrade every peer first").into());
+        }
         host.permit(plan, |table| objects.is_stored(table))
     }
 

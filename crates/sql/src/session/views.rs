@@ -8,9 +8,10 @@ use super::tables::{clock_warnings, followed_tables, job_of_hashes};
 use super::{Error, Outcome, Result, Session, job};
 use crate::batch::MAP_CONNECTOR;
 use crate::catalog::Entry;
+use crate::catalog::databases::key_of;
 use crate::plan::{Op, Plan};
 use crate::planner;
-use crate::syntax::{Create, Query, Statement};
+use crate::syntax::{Create, Definition, Query, Statement};
 use crate::tables::{self, Table};
 use keystead_sql_exec::evolution::{Output, RECOVERY_PATH};
 use keystead_stream::engine::savepoint::Purpose;
@@ -137,7 +138,11 @@ impl Session {
             removed.extend(view.result.into_iter().flat_map(|table| table.columns).map(|column| column.name));
             removed.retain(|name| table.columns.iter().all(|column| column.name != *name));
         }
-        let mut stored = Stored::new(entry, Some(table));
+        let (columns, mut stored) = (entry.columns(), Stored::new(entry, Some(table)));
+        if let Definition::MaterializedView { query, .. } = &create.definition {
+            stored.zone = self.zone().map(|zone| zone.to_string());
+            stored.zoned = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions)?;
+        }
         stored.follows = followed_tables(&plan).into_iter().map(|table| table.name.clone()).collect();
         let mut plan = self.shared.host.permit(plan, |_| false)?;
         plan.run = (!stored.follows.is_empty()).then(|| self.shared.host.random() as u32);
@@ -251,8 +256,8 @@ impl Session {
         let names = planner::tables_read(query, &objects.catalog)?;
         let (mut open, mut seen, mut warnings) = (std::collections::VecDeque::from(names), BTreeSet::new(), Vec::new());
         while let Some(name) = open.pop_front() {
-            let parts: Vec<&str> = name.iter().map(String::as_str).collect();
-            let ([view] | ["public" | "maps", view]) = parts[..] else { continue };
+            let key = key_of(name.strip_prefix(&["maps".to_owned()]).filter(|it| it.len() == 1).unwrap_or(&name));
+            let Some(view) = key.as_deref() else { continue };
             if !objects.results.contains_key(view) || !seen.insert(view.to_owned()) {
                 continue;
             }

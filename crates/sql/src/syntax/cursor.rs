@@ -2,6 +2,7 @@
 
 use super::lexer::{Lexeme, lex};
 use super::names::{Name, invalid, position, refuse};
+use super::scope::Scope;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use keystead_stream::{Error, Result};
 use keystead_util::nearest;
@@ -12,6 +13,7 @@ pub(super) struct Cursor<'a> {
     pub(super) rest: &'a [Lexeme],
     /// The number of `?` parameters so far.
     pub(super) anonymous: usize,
+    pub(super) scope: Scope<'a>,
     end: Location,
     last: Option<&'a Lexeme>,
 }
@@ -19,7 +21,7 @@ pub(super) struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     pub(super) fn new(text: &'a str, lexemes: &'a [Lexeme]) -> Self {
         let end = lexemes.last().map_or(Location::new(1, 1), |last| last.span.end);
-        Cursor { text, rest: lexemes, anonymous: 0, end, last: None }
+        Cursor { text, rest: lexemes, anonymous: 0, scope: Scope::default(), end, last: None }
     }
 
     pub(super) fn peek(&self) -> Option<&'a Token> {
@@ -92,7 +94,7 @@ impl<'a> Cursor<'a> {
         let found = match self.peek() {
             None => "the end of the statement".to_owned(),
             // A misplaced string may be a password.
-            Some(Token::SingleQuotedString(_)) => "a string".to_owned(),
+            Some(Token::SingleQuotedString(_) | Token::UnicodeStringLiteral(_)) => "a string".to_owned(),
             Some(token) => format!("`{}`", token.to_string().chars().take(60).collect::<String>()),
         };
         invalid(format!("expected {what}, found {found}")).at(position(self.here()))
@@ -113,21 +115,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The name of a table or view. There is one catalogue, so only the default qualifiers are accepted.
-    pub(super) fn object_name(&mut self) -> Result<Name> {
-        let mut name = self.name()?;
-        while self.eat_token(&Token::Period) {
-            if !crate::catalog::is_default_qualifier(&name.text) {
-                let cause = format!("there is no catalog or database `{}`", name.text);
-                return Err(refuse(cause, "use the name without a qualifier").at(name.location()));
-            }
-            name = self.name()?;
-        }
-        Ok(name)
-    }
-
     pub(super) fn string(&mut self) -> Result<String> {
-        let Some(Token::SingleQuotedString(text)) = self.peek() else {
+        let Some(Token::SingleQuotedString(text) | Token::UnicodeStringLiteral(text)) = self.peek() else {
             return Err(self.expected("a string in single quotes"));
         };
         self.take(1);

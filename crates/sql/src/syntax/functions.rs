@@ -22,7 +22,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<FunctionStatement>
     let begins = |scope: &&str| cursor.eat(&format!("{} {scope}FUNCTION", if creates { "CREATE" } else { "DROP" }));
     let Some(scope) = ["", "TEMPORARY ", "TEMPORARY SYSTEM "].into_iter().find(begins) else { return Ok(None) };
     let is_lenient = cursor.eat(if creates { "IF NOT EXISTS" } else { "IF EXISTS" });
-    let name = cursor.object_name()?;
+    let name = cursor.global_name()?;
     if creates && !cursor.eat("AS") {
         return Err(cursor.unsupported("a function's code or types in SQL", DEPLOY));
     }

@@ -31,7 +31,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<IndexStatement>> {
         create(cursor)?
     } else if cursor.eat("DROP INDEX") {
         cursor.eat("CONCURRENTLY");
-        let (if_exists, names) = (cursor.eat("IF EXISTS"), names(cursor)?);
+        let (if_exists, names) = (cursor.eat("IF EXISTS"), names(cursor, Cursor::global_name)?);
         let _ = cursor.eat("CASCADE") || cursor.eat("RESTRICT");
         IndexStatement::Drop { names, if_exists }
     } else if cursor.eat("SHOW INDEXES") {

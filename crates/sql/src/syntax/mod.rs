@@ -1,5 +1,7 @@
 //! Flink's dialect: statements are parsed here, queries and expressions by sqlparser.
 
+mod alter;
+mod catalog;
 mod cursor;
 mod dialect;
 mod functions;
@@ -9,6 +11,7 @@ mod limits;
 mod lookup;
 mod names;
 mod query;
+mod scope;
 mod script;
 mod statements;
 mod table;
@@ -19,6 +22,9 @@ mod types;
 mod visit;
 mod writes;
 
+pub(crate) use alter::{Alteration, Change, Place};
+pub(crate) use catalog::{CatalogStatement, Listing, Pattern};
+pub(crate) use dialect::ALTERNATIVES;
 pub(crate) use functions::FunctionStatement;
 pub(crate) use indexes::IndexStatement;
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
@@ -28,9 +34,11 @@ pub use names::Name;
 pub(crate) use names::{invalid, quoted, refuse, unknown};
 pub use query::Query;
 pub(crate) use query::Size;
+pub(crate) use scope::{Scope, Written};
 pub use script::{is_complete, split};
+pub(crate) use statements::STATIC_PARTITION;
 pub use table::TableSyntax;
-pub(crate) use table::{ColumnKind, Feature, Inherit};
+pub(crate) use table::{ColumnKind, Feature, Inherit, MAX_COLUMNS};
 pub(crate) use translate::{INPUT, KEYS, ORDER, WITHIN};
 pub(crate) use types::parse_type;
 pub(crate) use visit::{visit, visit_expressions};
@@ -140,7 +148,7 @@ pub struct Insert {
     pub columns: Vec<Name>,
     /// The rows.
     pub query: Query,
-    /// The options of the target's `OPTIONS` hint.
+    /// The options of the target's `OPTIONS` hint, and the values of its `PARTITION` clause.
     pub options: Vec<(String, String)>,
 }
 
@@ -160,6 +168,10 @@ pub struct Create {
 }
 
 impl Create {
+    pub(crate) fn replacing(name: &Name, definition: Definition) -> Create {
+        Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition }
+    }
+
     /// What it creates.
     pub fn kind(&self) -> ObjectKind {
         match self.definition {
@@ -194,5 +206,5 @@ pub enum Definition {
 /// Parses a script. Positions in errors count from its start.
 pub fn parse(text: &str) -> Result<Vec<Statement>> {
     let pieces = script::pieces(text)?;
-    on_large_stack(|| pieces.iter().map(|piece| statements::parse(piece.text, piece.start)).collect())
+    on_large_stack(|| pieces.iter().map(|piece| statements::parse(piece.text, piece.start, Scope::default())).collect())
 }

@@ -4,24 +4,32 @@ use super::cursor::Cursor;
 use super::lexer::lex;
 use super::names::{Name, invalid};
 use super::query::Query;
-use super::{Create, Definition, Grid, Insert, ObjectKind, Show, Statement, table, writes};
+use super::{
+    CatalogStatement, Create, Definition, Grid, Insert, ObjectKind, Scope, Show, Statement, alter, catalog, table,
+    writes,
+};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use keystead_stream::Result;
 
+/// Followed by a column's name, among the options of an `INSERT`.
+pub(crate) const STATIC_PARTITION: &str = "partition.static.";
+/// Every plan has the same details.
+const DETAILS: [&str; 3] = ["ESTIMATED_COST", "CHANGELOG_MODE", "PLAN_ADVICE"];
 const QUERIES: [&str; 4] = ["SELECT", "WITH", "VALUES", "TABLE"];
-const CONNECTION: [&str; 11] =
-    ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE", "DISCARD", "DEALLOCATE", "USE"];
+const CONNECTION: [&str; 10] =
+    ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE", "DISCARD", "DEALLOCATE"];
 const UNSUPPORTED: [(&str, &str); 5] = [
-    ("ALTER", "drop it and create it again"),
+    ("ALTER", "it changes a TABLE, VIEW or DATABASE; replace anything else, or drop it and create it again"),
     ("MERGE", "use INSERT with ON CONFLICT"),
     ("ADD", "connectors are built in, and functions come from workers"),
     ("LOAD", "connectors are built in, and functions come from workers"),
     ("CALL", ""),
 ];
 
-pub(super) fn parse(text: &str, start: Location) -> Result<Statement> {
+pub(super) fn parse(text: &str, start: Location, scope: Scope<'_>) -> Result<Statement> {
     let lexemes = lex(text, start)?;
     let mut cursor = Cursor::new(text, &lexemes);
+    cursor.scope = scope;
     let statement = statement(&mut cursor)?;
     cursor.expect_end()?;
     Ok(statement)
@@ -34,6 +42,15 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
     if let Some(statement) = runnable(cursor)? {
         return Ok(statement);
     }
+    if let Some(statement) = catalog::parse(cursor)? {
+        return Ok(statement);
+    } else if cursor.eat("ALTER TABLE") {
+        return alter::parse(cursor, ObjectKind::Table);
+    } else if cursor.eat("ALTER VIEW") {
+        return alter::parse(cursor, ObjectKind::View);
+    } else if cursor.sees("REPLACE TABLE") {
+        return create(cursor);
+    }
     if let Some(word) = CONNECTION.into_iter().find(|word| cursor.sees(word)) {
         cursor.take(usize::MAX);
         return Ok(Statement::Transaction(word.to_owned()));
@@ -42,7 +59,7 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
         return Err(cursor.unsupported(word, remedy));
     }
     // Those before `CREATE` are read above, and are here for the error.
-    let words = "SELECT,INSERT,UPDATE,DELETE,TRUNCATE,ALTER TABLE,COPY,SUBSCRIBE,FLUSH,CREATE,DROP,SHOW,DESCRIBE,DESC,\
+    let words = "SELECT,INSERT,UPDATE,DELETE,TRUNCATE,ALTER TABLE,COPY,SUBSCRIBE,FLUSH,USE,CREATE,DROP,SHOW,DESCRIBE,DESC,\
         EXPLAIN,SET,RESET,STOP";
     match cursor.choose(&Vec::from_iter(words.split(',')))? {
         "CREATE" if cursor.eat("SAVEPOINT") => {
@@ -55,7 +72,8 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
             let temporary = cursor.eat("TEMPORARY");
             let kind = kind(cursor)?;
             let if_exists = cursor.eat("IF EXISTS");
-            let names = if temporary { vec![cursor.object_name()?] } else { writes::names(cursor)? };
+            let names =
+                if temporary { vec![cursor.object_name()?] } else { writes::names(cursor, Cursor::object_name)? };
             let cascades = !temporary && !cursor.eat("RESTRICT") && cursor.eat("CASCADE");
             Ok(match &names[..] {
                 [name] if !cascades => Statement::Drop { kind, name: name.clone(), if_exists, temporary },
@@ -65,8 +83,9 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
         "SHOW" => show(cursor),
         "EXPLAIN" => {
             cursor.eat("PLAN FOR");
+            while DETAILS.iter().any(|detail| cursor.eat(detail)) && cursor.eat_token(&Token::Comma) {}
             let explained = match cursor.sees("CREATE MATERIALIZED") || cursor.sees("CREATE OR REPLACE MATERIALIZED") {
-                true => statement(cursor)?,
+                true => statement(cursor)?.unchecked().clone(),
                 false => runnable(cursor)?.ok_or_else(|| cursor.expected("a query or INSERT"))?,
             };
             Ok(Statement::Explain(Box::new(explained)))
@@ -80,7 +99,10 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
             let with_savepoint = cursor.eat("WITH SAVEPOINT");
             Ok(Statement::StopJob { job, with_savepoint, with_drain: cursor.eat("WITH DRAIN") })
         }
-        _ => Ok(Statement::Describe(cursor.object_name()?)),
+        _ => {
+            let _ = cursor.rest.len() > 1 && cursor.eat("EXTENDED");
+            Ok(Statement::Describe(cursor.object_name()?))
+        }
     }
 }
 
@@ -119,16 +141,31 @@ fn statement_set(cursor: &mut Cursor<'_>) -> Result<Statement> {
 pub(super) fn insert(cursor: &mut Cursor<'_>) -> Result<Insert> {
     cursor.expect("INSERT")?;
     if cursor.sees("OVERWRITE") {
-        return Err(cursor.unsupported("INSERT OVERWRITE", "use INSERT INTO"));
+        return Err(cursor.unsupported("INSERT OVERWRITE", "use INSERT INTO with a new path, or after TRUNCATE"));
     }
     cursor.expect("INTO")?;
     let table = cursor.object_name()?;
-    let options = cursor.hinted_options()?;
-    if cursor.sees("PARTITION") {
-        return Err(cursor.unsupported("a static PARTITION", "select the partition's value as a column"));
+    let mut options = cursor.hinted_options()?;
+    if cursor.eat("PARTITION") {
+        options.extend(cursor.list(static_partition)?);
     }
     let columns = column_names(cursor)?;
     Ok(Insert { table, columns, query: query(cursor)?, options })
+}
+
+fn static_partition(cursor: &mut Cursor<'_>) -> Result<(String, String)> {
+    let key = format!("{STATIC_PARTITION}{}", cursor.name()?.text);
+    cursor.expect_token(&Token::Eq)?;
+    let sign = if cursor.eat_token(&Token::Minus) { "-" } else { "" };
+    if !sign.is_empty() || matches!(cursor.peek(), Some(Token::Number(..))) {
+        let Some(Token::Number(digits, _)) = cursor.peek() else { return Err(cursor.expected("a number")) };
+        cursor.take(1);
+        return Ok((key, format!("{sign}{digits}")));
+    }
+    match ["true", "false", "DATE", "TIME", "TIMESTAMP"].into_iter().find(|word| cursor.eat(word)) {
+        Some(truth @ ("true" | "false")) => Ok((key, truth.to_owned())),
+        _ => Ok((key, cursor.string()?)),
+    }
 }
 
 pub(super) fn column_names(cursor: &mut Cursor<'_>) -> Result<Vec<Name>> {
@@ -145,12 +182,20 @@ fn query(cursor: &mut Cursor<'_>) -> Result<Query> {
     if lexemes.is_empty() {
         return Err(cursor.expected("a query"));
     }
-    Query::of_tokens(cursor.text, lexemes, &mut cursor.anonymous)
+    cursor.query(lexemes)
+}
+
+/// The query of a definition.
+pub(super) fn stored_query(cursor: &mut Cursor<'_>, what: &str, name: &Name) -> Result<Query> {
+    Some(query(cursor)?)
+        .filter(|query| query.parameters == 0)
+        .ok_or_else(|| invalid(format!("{what} cannot have parameters")).at(name.location()))
 }
 
 fn kind(cursor: &mut Cursor<'_>) -> Result<ObjectKind> {
-    if let Some(word) = ["CATALOG", "DATABASE", "SCHEMA"].into_iter().find(|word| cursor.sees(word)) {
-        return Err(cursor.unsupported(word, "a grid has one catalogue, without databases"));
+    if cursor.sees("CATALOG") || cursor.sees("SCHEMA") {
+        let word = if cursor.sees("CATALOG") { "CATALOG" } else { "SCHEMA" };
+        return Err(cursor.unsupported(word, "a grid has one catalogue; CREATE DATABASE divides it"));
     }
     if cursor.sees("FUNCTION") || cursor.sees("SYSTEM FUNCTION") {
         return Err(cursor
@@ -164,13 +209,18 @@ fn kind(cursor: &mut Cursor<'_>) -> Result<ObjectKind> {
 }
 
 fn create(cursor: &mut Cursor<'_>) -> Result<Statement> {
-    let or_replace = cursor.eat("OR REPLACE");
+    let must_exist = cursor.sees("REPLACE TABLE") && cursor.eat("REPLACE");
+    let or_replace = must_exist || cursor.eat("OR REPLACE");
     let temporary = cursor.eat("TEMPORARY");
     let kind = kind(cursor)?;
     let if_not_exists = cursor.eat("IF NOT EXISTS");
-    let name = cursor.object_name()?;
-    let mut prefix = None;
+    let (database, name) = cursor.qualified_name()?;
+    let (name, mut prefix, mut order) = (name.within(database.as_ref()), None, Vec::new());
     let definition = if kind == ObjectKind::Table {
+        let has_only_names = matches!(cursor.rest.get(2).map(|it| &it.token), Some(Token::Comma | Token::RParen));
+        if has_only_names && Cursor::new("", cursor.rest).take_until(|next| next.is("AS")).len() < cursor.rest.len() {
+            order = column_names(cursor)?;
+        }
         Definition::Table(table::parse(cursor)?)
     } else {
         let columns = column_names(cursor)?;
@@ -184,34 +234,27 @@ fn create(cursor: &mut Cursor<'_>) -> Result<Statement> {
             }
         }
         cursor.expect("AS")?;
-        let query = query(cursor)?;
-        if query.parameters > 0 {
-            return Err(invalid("a view cannot have parameters").at(name.location()));
-        }
+        let query = stored_query(cursor, "a view", &name)?;
         match kind {
             ObjectKind::View => Definition::View { columns, query },
             _ => Definition::MaterializedView { columns, query },
         }
     };
     let create = Create { name, temporary, if_not_exists, or_replace, definition };
-    Ok(match prefix {
+    let statement = match prefix {
+        None if must_exist || !order.is_empty() || cursor.sees("AS") => {
+            cursor.expect("AS")?;
+            let query = stored_query(cursor, "CREATE TABLE AS", &create.name)?;
+            CatalogStatement::CreateAs { create, order, query, must_exist }.into()
+        }
         Some(prefix) => super::Grid::CreateWithHashes(create, prefix).into(),
         None => Statement::Create(create),
-    })
+    };
+    Ok(statement.within(database))
 }
 
 fn show(cursor: &mut Cursor<'_>) -> Result<Statement> {
-    if cursor.eat("COLUMNS") {
-        cursor.choose(&["FROM", "IN"])?;
-        return Ok(Statement::Describe(cursor.object_name()?));
-    }
-    Ok(Statement::Show(if cursor.eat("TABLES") {
-        Show::Tables
-    } else if cursor.eat("VIEWS") || cursor.eat("MATERIALIZED VIEWS") {
-        Show::Views
-    } else if cursor.eat("FUNCTIONS") {
-        Show::Functions
-    } else if cursor.eat("JOBS") || cursor.eat("PIPELINES") {
+    Ok(Statement::Show(if cursor.eat("JOBS") || cursor.eat("PIPELINES") {
         Show::Jobs
     } else if cursor.eat("CREATE") {
         kind(cursor)?;
@@ -264,7 +307,7 @@ fn value(cursor: &mut Cursor<'_>) -> Result<String> {
     match cursor.take_until(|next| next.token == Token::Comma) {
         [] => Err(cursor.expected("a value")),
         [only] => Ok(match &only.token {
-            Token::SingleQuotedString(text) => text.clone(),
+            Token::SingleQuotedString(text) | Token::UnicodeStringLiteral(text) => text.clone(),
             Token::Word(word) => word.value.clone(),
             token => token.to_string(),
         }),

@@ -7,10 +7,11 @@ use super::types;
 use crate::data::SqlType;
 use crate::tables::managed;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use keystead_sql_exec::plan::zones;
 use keystead_stream::Result;
 
 /// The most columns of a table.
-const MAX_COLUMNS: usize = 1_000;
+pub(crate) const MAX_COLUMNS: usize = 1_000;
 const SERIALS: [(&str, SqlType); 3] =
     [("SMALLSERIAL", SqlType::SmallInt), ("SERIAL", SqlType::Int), ("BIGSERIAL", SqlType::BigInt)];
 const UNCHECKED: [&str; 4] = ["UNIQUE", "CHECK", "REFERENCES", "FOREIGN"];
@@ -38,6 +39,11 @@ pub(crate) struct PostgresMeaning {
 }
 
 impl TableSyntax {
+    /// With those for its `TIMESTAMP_LTZ` columns, which every table takes.
+    pub(crate) fn all_options(&self) -> impl Iterator<Item = &(Name, String)> {
+        self.postgres.details.iter().filter(|(key, _)| key.text.starts_with(managed::ZONED)).chain(&self.options)
+    }
+
     pub(crate) fn type_as_postgres(&mut self) {
         self.options.append(&mut self.postgres.details);
         for (at, wider) in self.postgres.wider.drain(..) {
@@ -81,7 +87,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
     }
     comment(cursor)?;
     if cursor.sees("DISTRIBUTED") {
-        return Err(cursor.unsupported("DISTRIBUTED", "remove the clause"));
+        table.options.push(distribution(cursor)?);
     }
     if cursor.eat("PARTITIONED BY") {
         table.partition_keys = cursor.list(Cursor::name)?;
@@ -92,9 +98,6 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
     if cursor.eat("LIKE") {
         table.like = Some((cursor.object_name()?, like_options(cursor)?));
     }
-    if cursor.sees("AS") {
-        return Err(cursor.unsupported("CREATE TABLE AS", "use CREATE TABLE and INSERT INTO, or a materialized view"));
-    }
     if table.like.is_none() && table.options.iter().all(|(key, _)| key.text != "connector") {
         let unenforced = table.postgres.is_key_unenforced.then_some((managed::KEY_ENFORCED, "false"));
         let implied = [("connector", "keystead"), (managed::MANAGED, "true")].into_iter().chain(unenforced);
@@ -104,11 +107,22 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
     Ok(table)
 }
 
-pub(super) fn comment(cursor: &mut Cursor<'_>) -> Result<()> {
-    if cursor.eat("COMMENT") {
-        cursor.string()?;
+pub(super) fn comment(cursor: &mut Cursor<'_>) -> Result<String> {
+    if cursor.eat("COMMENT") { cursor.string() } else { Ok(String::new()) }
+}
+
+/// Reads `DISTRIBUTED` or `DISTRIBUTION` and its clause, as an option.
+pub(super) fn distribution(cursor: &mut Cursor<'_>) -> Result<(Name, String)> {
+    let key = Name { text: crate::tables::DISTRIBUTION.to_owned(), ..cursor.name()? };
+    let (before, has_keys) = (cursor.rest, cursor.choose(&["BY", "INTO"])? == "BY");
+    if has_keys {
+        let _ = cursor.eat("HASH") || cursor.eat("RANGE");
+        cursor.list(Cursor::name)?;
     }
-    Ok(())
+    if !has_keys || cursor.eat("INTO") {
+        cursor.number().and_then(|_| cursor.expect("BUCKETS"))?;
+    }
+    Ok((key, cursor.text[before[0].bytes.start..before[before.len() - cursor.rest.len() - 1].bytes.end].to_owned()))
 }
 
 pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Result<()> {
@@ -139,14 +153,11 @@ pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Resul
         let is_bare = cursor.rest.get(1).is_none_or(|next| next.token != Token::LParen);
         let is_real = cursor.sees("REAL") || cursor.sees("FLOAT4");
         let before = cursor.rest;
-        let (ty, nullable) = types::parse(cursor)?;
+        let (ty, nullable, mask) = types::parse(cursor)?;
+        let zoned = zones::column_option(&name.text, ty.is_nested(), &mask);
+        table.postgres.details.extend(zoned.map(|(text, value)| (Name { text, ..name.clone() }, value)));
         let words = &before[..before.len() - cursor.rest.len()];
         match ty {
-            SqlType::Timestamp(_)
-                if words.iter().any(|word| word.is_any(&["TIMESTAMPTZ", "TIMESTAMP_LTZ", "WITH"])) =>
-            {
-                table.postgres.details.push((option_of(managed::ZONED, &name), "true".to_owned()));
-            }
             SqlType::String => {
                 for word in words {
                     if let Token::Number(digits, _) = &word.token {
@@ -168,7 +179,7 @@ pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Resul
         }
     };
     table.columns.push((name, kind));
-    comment(cursor)
+    comment(cursor).map(drop)
 }
 
 fn option_of(prefix: &str, column: &Name) -> Name {
@@ -203,13 +214,22 @@ fn refuse_constraint(cursor: &Cursor<'_>) -> Result<()> {
 }
 
 fn expression(cursor: &mut Cursor<'_>) -> Result<Query> {
-    let first = cursor.here();
+    let (first, before) = (cursor.here(), cursor.rest);
     let lexemes =
         cursor.take_until(|next| next.token == Token::Comma || (next.is("COMMENT") && next.span.start != first));
     if lexemes.is_empty() {
         return Err(cursor.expected("an expression"));
     }
-    Query::of_expression(cursor.text, lexemes)
+    // In `ALTER TABLE`, the column's place may follow. Its words are not reserved.
+    Query::of_expression(cursor.text, lexemes).or_else(|error| {
+        let own = match lexemes {
+            [own @ .., after, _] if after.is("AFTER") => own,
+            [own @ .., first] if first.is("FIRST") => own,
+            _ => return Err(error),
+        };
+        cursor.rest = &before[own.len()..];
+        Query::of_expression(cursor.text, own).map_err(|_| error)
+    })
 }
 
 fn primary_key(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: Option<&Name>) -> Result<()> {

@@ -5,7 +5,7 @@ use super::lexer::Lexeme;
 use super::names::{Name, invalid, position};
 use super::statements::{column_names, insert};
 use super::{
-    FunctionStatement, IndexStatement, Insert, ObjectKind, Query, Statement, TableSyntax, functions, indexes, table,
+    CatalogStatement, FunctionStatement, IndexStatement, Insert, ObjectKind, Query, Statement, functions, indexes,
 };
 use datafusion::sql::sqlparser::tokenizer::Token;
 use keystead_sql_direct::copy::{Format, Options};
@@ -22,8 +22,7 @@ pub(crate) enum Grid {
     Truncate(Vec<Name>),
     /// A materialized view, and the prefix of its Redis keys.
     CreateWithHashes(super::Create, String),
-    /// With whether existing ones are skipped.
-    AddColumns(Name, TableSyntax, bool),
+    Catalog(Box<CatalogStatement>),
     /// `DROP` of several objects, or with `CASCADE`.
     Drop {
         kind: ObjectKind,
@@ -60,10 +59,13 @@ impl Grid {
     /// Whether it changes nothing, and so may be run to learn its columns.
     pub(crate) fn only_shows(&self) -> bool {
         matches!(self, Grid::ShowDependencies | Grid::ShowUserFunctions | Grid::Index(IndexStatement::Show(_)))
+            || matches!(self, Grid::Catalog(it) if matches!(**it, CatalogStatement::Show(..)))
     }
 
     pub(crate) fn only_reads(&self) -> bool {
-        self.only_shows() || matches!(self, Grid::Flush(_) | Grid::Subscribe(_))
+        self.only_shows()
+            || matches!(self, Grid::Flush(_) | Grid::Subscribe(_))
+            || matches!(self, Grid::Catalog(it) if matches!(**it, CatalogStatement::Use(_)))
     }
 }
 
@@ -159,22 +161,18 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<Grid>> {
         Grid::Write(change(cursor, false)?)
     } else if cursor.eat("TRUNCATE") {
         cursor.eat("TABLE");
-        let names = names(cursor)?;
+        let names = names(cursor, Cursor::object_name)?;
         // These are about foreign keys, which no table has.
         let _ = cursor.eat("CASCADE") || cursor.eat("RESTRICT");
         Grid::Truncate(names)
     } else if cursor.eat("COPY") {
         Grid::Copy(copy(cursor)?)
-    } else if cursor.eat("ALTER TABLE") {
-        add_columns(cursor)?
     } else if cursor.eat("FLUSH") {
         Grid::Flush(cursor.peek().map(|_| cursor.object_name()).transpose()?)
     } else if cursor.eat("SUBSCRIBE") {
         Grid::Subscribe(subscribe(cursor)?)
     } else if cursor.eat("SHOW DEPENDENCIES") {
         Grid::ShowDependencies
-    } else if cursor.eat("SHOW USER FUNCTIONS") {
-        Grid::ShowUserFunctions
     } else if let Some(statement) = functions::parse(cursor)? {
         Grid::Function(statement)
     } else {
@@ -182,10 +180,10 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<Grid>> {
     }))
 }
 
-pub(super) fn names(cursor: &mut Cursor<'_>) -> Result<Vec<Name>> {
-    let mut names = vec![cursor.object_name()?];
+pub(super) fn names<'a>(cursor: &mut Cursor<'a>, name: fn(&mut Cursor<'a>) -> Result<Name>) -> Result<Vec<Name>> {
+    let mut names = vec![name(cursor)?];
     while cursor.eat_token(&Token::Comma) {
-        names.push(cursor.object_name()?);
+        names.push(name(cursor)?);
     }
     Ok(names)
 }
@@ -206,7 +204,7 @@ fn upsert(cursor: &mut Cursor<'_>) -> Result<Write> {
             break;
         }
     }
-    let query = Query::of_tokens(cursor.text, &all[..all.len() - cursor.rest.len()], &mut cursor.anonymous)?;
+    let query = cursor.query(&all[..all.len() - cursor.rest.len()])?;
     let conflict = cursor.eat("ON CONFLICT").then(|| column_names(cursor)).transpose()?;
     // The primary key is a table's only constraint.
     if conflict.is_some() && cursor.eat("ON CONSTRAINT") {
@@ -222,7 +220,7 @@ fn upsert(cursor: &mut Cursor<'_>) -> Result<Write> {
 }
 
 fn target(cursor: &mut Cursor<'_>, may_omit_as: bool) -> Result<(Name, Option<Name>)> {
-    let table = cursor.object_name()?;
+    let (database, table) = cursor.qualified_name()?;
     if !cursor.hinted_options()?.is_empty() {
         return Err(
             cursor.unsupported("an OPTIONS hint in this statement", "create a temporary table with the options")
@@ -230,7 +228,8 @@ fn target(cursor: &mut Cursor<'_>, may_omit_as: bool) -> Result<(Name, Option<Na
     }
     let is_alias = |next: &Lexeme| may_omit_as && !next.is_any(&["SET", "WHERE", "USING", "RETURNING"]);
     let has_alias = cursor.eat("AS") || cursor.rest.first().is_some_and(is_alias);
-    Ok((table, has_alias.then(|| cursor.name()).transpose()?))
+    let alias = has_alias.then(|| cursor.name()).transpose()?.or_else(|| database.as_ref().map(|_| table.clone()));
+    Ok((table.within(database.as_ref()), alias))
 }
 
 fn change(cursor: &mut Cursor<'_>, is_update: bool) -> Result<Write> {
@@ -241,26 +240,28 @@ fn change(cursor: &mut Cursor<'_>, is_update: bool) -> Result<Write> {
     if cursor.sees("USING") {
         return Err(cursor.unsupported("DELETE ... USING", "use WHERE with IN or EXISTS"));
     }
-    let (before, mut anonymous) = (cursor.rest, cursor.anonymous);
+    let (before, anonymous) = (cursor.rest, cursor.anonymous);
     let filter = cursor.eat("WHERE").then(|| expression(cursor, &["RETURNING"])).transpose()?;
     selected.extend_from_slice(&before[..before.len() - cursor.rest.len()]);
-    let rows = select(cursor.text, &[Token::Mul, Token::make_keyword("FROM")], &selected, &mut anonymous)?;
+    // The parameters of the filter are numbered a second time.
+    cursor.anonymous = anonymous;
+    let rows = select(cursor, &[Token::Mul, Token::make_keyword("FROM")], &selected)?;
     let verb = if is_update { Verb::Update(rows) } else { Verb::Delete(rows) };
     Ok(Write { table, alias, verb, assignments, filter, returning: returning(cursor)? })
 }
 
 /// The query of `SELECT`, `start` and these tokens.
-fn select(text: &str, start: &[Token], lexemes: &[Lexeme], anonymous: &mut usize) -> Result<Query> {
+fn select(cursor: &mut Cursor<'_>, start: &[Token], lexemes: &[Lexeme]) -> Result<Query> {
     let first = lexemes.first().ok_or_else(|| invalid("expected an expression"))?;
     let start = [Token::make_keyword("SELECT")].into_iter().chain(start.iter().cloned());
     let all = start.map(|token| Lexeme { token, hint: None, ..first.clone() }).chain(lexemes.iter().cloned());
-    Query::of_tokens(text, &Vec::from_iter(all), anonymous)
+    cursor.query(&Vec::from_iter(all))
 }
 
 fn expression(cursor: &mut Cursor<'_>, ends: &[&str]) -> Result<Query> {
     let at = position(cursor.here());
     let lexemes = cursor.take_until(|next| next.token == Token::Comma || next.is_any(ends));
-    let query = select(cursor.text, &[], lexemes, &mut cursor.anonymous)?;
+    let query = select(cursor, &[], lexemes)?;
     if query.expression().is_none() || query.items().is_none() {
         return Err(invalid("expected one expression").with_remedy("select the rows with WHERE and a subquery").at(at));
     }
@@ -279,10 +280,7 @@ fn assignments(cursor: &mut Cursor<'_>) -> Result<Vec<(Name, Query)>> {
 }
 
 fn returning(cursor: &mut Cursor<'_>) -> Result<Option<Query>> {
-    cursor
-        .eat("RETURNING")
-        .then(|| select(cursor.text, &[], cursor.take(usize::MAX), &mut cursor.anonymous))
-        .transpose()
+    cursor.eat("RETURNING").then(|| cursor.take(usize::MAX)).map(|items| select(cursor, &[], items)).transpose()
 }
 
 fn subscribe(cursor: &mut Cursor<'_>) -> Result<Subscribe> {
@@ -292,27 +290,10 @@ fn subscribe(cursor: &mut Cursor<'_>) -> Result<Subscribe> {
     }
     let (before, table) = (cursor.rest, cursor.object_name()?);
     let named = &before[..before.len() - cursor.rest.len()];
-    let query = select(cursor.text, &[Token::Mul, Token::make_keyword("FROM")], named, &mut 0)?;
+    let query = select(cursor, &[Token::Mul, Token::make_keyword("FROM")], named)?;
     let token = cursor.eat("FROM").then(|| cursor.string()).transpose()?;
     let has_snapshot = token.is_some() || !cursor.eat("WITHOUT SNAPSHOT");
     Ok(Subscribe { table, query, token, has_snapshot, shows_progress: cursor.eat("WITH PROGRESS") })
-}
-
-fn add_columns(cursor: &mut Cursor<'_>) -> Result<Grid> {
-    let (name, mut added, mut skips) = (cursor.object_name()?, TableSyntax::default(), true);
-    while added.columns.is_empty() || cursor.eat_token(&Token::Comma) {
-        let count = added.columns.len();
-        let refused = cursor.unsupported("ALTER TABLE other than ADD COLUMN", "create a new table, and copy the rows");
-        if cursor.eat("ADD") {
-            cursor.eat("COLUMN");
-            skips &= cursor.eat("IF NOT EXISTS");
-            table::element(cursor, &mut added)?;
-        }
-        if added.columns.len() == count {
-            return Err(refused);
-        }
-    }
-    Ok(Grid::AddColumns(name, added, skips))
 }
 
 fn copy(cursor: &mut Cursor<'_>) -> Result<Copy> {

@@ -6,4 +6,4 @@ mod tests;
 #[cfg(test)]
 use keystead_sql_exec::tables::values;
 pub use keystead_sql_exec::tables::{Capabilities, MapFormat, Table, capabilities, check, probe, read_json};
-pub(crate) use keystead_sql_exec::tables::{changelog, holds_secret, managed, upgrades, writers};
+pub(crate) use keystead_sql_exec::tables::{DISTRIBUTION, changelog, holds_secret, managed, upgrades, writers};

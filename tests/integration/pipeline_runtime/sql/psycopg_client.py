@@ -65,3 +65,9 @@ assert db.execute("SELECT 1").fetchone() == (1,)
 silent = db.cursor().stream("SELECT n FROM ticks WHERE n = 7 UNION ALL SELECT 1")
 next(silent)
 os._exit(0)
+
+with psycopg.connect(sys.argv[1], autocommit=True) as other:
+    other.execute("CREATE DATABASE d; CREATE TABLE place AS SELECT 1 AS n; CREATE TABLE d.place AS SELECT 2 AS n")
+    for database, n in (("d", 2), ("default_database", 1), ("d", 2)):
+        other.execute(f"USE {database}")
+        assert other.execute("SELECT n FROM place", prepare=True).fetchall() == [(n,)]

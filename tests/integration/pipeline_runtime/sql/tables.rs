@@ -158,8 +158,18 @@ async fn statements_of_many_rows_and_of_one_all_succeed_on_the_same_rows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scripts_give_their_results_or_errors() {
+    check_cases(include_str!("table_cases.sql")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn databases_alterations_and_copies_give_their_results_or_errors() {
+    let directory = tempfile::tempdir().expect("a directory");
+    check_cases(&include_str!("catalog_cases.sql").replace("DIRECTORY", &directory.path().to_string_lossy())).await;
+}
+
+async fn check_cases(cases: &str) {
     let ((grid, client), mut wrong) = (one_peer(|builder| builder).await, Vec::new());
-    for case in include_str!("table_cases.sql").trim().split("\n\n") {
+    for case in cases.trim().split("\n\n") {
         let (script, expected) = case.split_once("\n-- => ").expect("a result");
         let rows = async { client.sql(script).await?.collect::<Vec<Value>>().await };
         let found = rows.await.map_or_else(|error| error.to_string(), |rows| json!(rows).to_string());

@@ -4,11 +4,13 @@ mod answers;
 mod cases;
 mod definitions;
 mod duckdb;
+mod functions;
 mod fuzz;
 mod limits;
 mod operators;
 mod random;
 mod refusals;
+mod zones;
 
 use super::{Parameter, Settings, define, explain, plan};
 use crate::catalog::Catalog;
@@ -17,7 +19,7 @@ use crate::data::{Column, Row};
 use crate::dataflow::testing;
 use crate::functions::Functions;
 use crate::plan::Plan;
-use crate::syntax::{self, Statement};
+use crate::syntax::{self, Alteration, CatalogStatement, Statement};
 use keystead_stream::testing::Setup;
 use keystead_stream::{Error, Result};
 
@@ -42,8 +44,25 @@ impl Script {
     /// Applies the definitions and settings, and plans the other statements. Returns the last plan.
     fn execute(&mut self, text: &str, parameters: &[Parameter]) -> Result<Option<Plan>> {
         let (functions, mut last) = (Functions::default(), None);
-        for statement in syntax::parse(text)? {
+        let mut database = None;
+        for written in syntax::Written::all(text)? {
+            let statement = written
+                .parse(syntax::Scope {
+                    database: database.as_deref(),
+                    has_function: text.contains("CURRENT_DATABASE"),
+                })?
+                .unchecked()
+                .clone();
             match &statement {
+                Statement::Grid(_) if statement.of_catalog().is_some() => match statement.of_catalog() {
+                    Some(CatalogStatement::Use(name)) => database = Some(name.text.clone()),
+                    Some(CatalogStatement::Alter { name, alteration: Alteration::Table(changes), .. }) => {
+                        let entry = crate::catalog::alter::altered(name, changes, &self.catalog, &functions)?;
+                        self.catalog.entries.insert(name.text.clone(), entry);
+                    }
+                    Some(CatalogStatement::CreateDatabase { .. }) => {}
+                    _ => return Err(Error::failed("the statement needs a session")),
+                },
                 Statement::Create(create) => {
                     let entry = define(create, &self.catalog, &functions)?;
                     self.catalog.entries.insert(create.name.text.clone(), entry);

@@ -27,9 +27,12 @@ fn is_current(name: &str, objects: &Objects, store: &dyn Store) -> bool {
 }
 
 impl Session {
-    /// Unless a temporary object may hide a stored one.
+    /// Unless a temporary object or another database may give a name another meaning.
+    /// Cached plans are those of UTC.
     pub(crate) fn direct(&self) -> Option<&Direct> {
-        self.direct.as_ref().filter(|_| self.state.temporary.is_empty())
+        self.direct
+            .as_ref()
+            .filter(|_| self.zone().is_none() && self.state.temporary.is_empty() && self.state.database.is_none())
     }
 
     /// Runs a statement if a cached plan answers it.
@@ -92,6 +95,9 @@ impl Session {
         let planner = Planner { target: &target, rows: RowPlanner::new(entry, self.shared.functions.clone(), &[]) };
         let (columns, body) = match (lookup.as_ref().zip(query), &write) {
             (Some((lookup, query)), _) => planner.read(lookup, query)?,
+            _ if matches!(statement, Statement::Insert(all) if all.iter().any(|it| !it.options.is_empty())) => {
+                return None;
+            }
             (None, write) => planner.write(write.as_ref()?)?,
         };
         let is_ready = planner.rows.is_quick() && store.has_map(target.map()) && is_current(name, objects, store);

@@ -2,11 +2,10 @@
 
 use crate::catalog::{Entry, TableEntry};
 use crate::data::{Column, SqlType};
-use crate::planner;
 use crate::session::jobs::is_name_character;
 use crate::session::objects::Stored;
 use crate::session::{Error, Outcome, Result, Role, Session};
-use crate::syntax::{ColumnKind, Create, Definition, Name, TableSyntax};
+use crate::syntax::{Create, Name};
 use crate::tables::{MapFormat, Table, managed};
 
 /// Refuses what the entries of a Redis stream could not give a table.
@@ -25,6 +24,40 @@ fn check_mirror(table: &Table) -> Result<()> {
     };
     let remedy = "declare the fields as text, numbers, booleans or times, without NOT NULL or DEFAULT";
     Err(Error::invalid(format!("a table with the option 'redis.stream' cannot have {what}"), remedy))
+}
+
+/// Refuses a new definition that the rows in a table's map would not fit.
+pub(in crate::session) fn check_altered(before: &TableEntry, after: &TableEntry) -> Result<()> {
+    let (old, new) = (&before.table, &after.table);
+    let is_added = |name: &str| old.columns.iter().all(|it| it.name != name);
+    let is_required =
+        |it: &Column| is_added(&it.name) && (!it.nullable || managed::default_of(new, &it.name).is_some());
+    let fixed_options = |table: &Table| {
+        let of_added =
+            |key: &str| [managed::LENGTH, managed::ZONED].iter().any(|it| key.strip_prefix(it).is_some_and(is_added));
+        Vec::from_iter(table.options.clone().into_iter().filter(|(key, _)| !key.starts_with("scan.") && !of_added(key)))
+    };
+    let what = if managed::is_map(old) && new.columns.iter().any(is_required) {
+        let cause = "an added column is NULL in the rows that exist, so it takes no NOT NULL, DEFAULT or key";
+        return Err(Error::invalid(cause, "add it without, and UPDATE the rows"));
+    } else if !managed::is_managed(old) && !managed::is_managed(new) {
+        return Ok(());
+    } else if before.primary_key() != after.primary_key() {
+        "the primary key"
+    } else if old.columns.iter().any(|column| !new.columns.contains(column)) {
+        "a stored column"
+    } else if fixed_options(old) != fixed_options(new) {
+        "a default, a length or an option other than 'scan.*'"
+    } else if managed::is_append_only(old) && before.watermark.is_none() && after.watermark.is_some() {
+        // Jobs may have written its rows in no common order.
+        "the lack of a watermark"
+    } else {
+        return check_mirror(new);
+    };
+    Err(Error::invalid(
+        format!("{what} cannot be changed in a table of the grid"),
+        "create a new table, and copy the rows",
+    ))
 }
 
 impl Session {
@@ -65,40 +98,6 @@ impl Session {
             ));
         }
         host.store(Role::Write, format.map())?.create_map(format.map(), format.formats()).await
-    }
-
-    pub(super) async fn add_columns(&self, name: &Name, added: &TableSyntax, skips: bool) -> Result<Outcome> {
-        self.check_administrator()?;
-        let (objects, mut added) = (self.objects().await?, added.clone());
-        let entry = objects.grid_table(name)?;
-        if self.state.temporary.contains_key(&name.text) {
-            return Err(Error::invalid("a temporary table cannot be altered", "create it again").at(name.location()));
-        }
-
-        let is_required = |(_, kind): &(Name, ColumnKind)| matches!(kind, ColumnKind::Physical { nullable: false, .. });
-        if added.columns.iter().any(is_required) || !added.options.is_empty() || !added.primary_key.is_empty() {
-            let cause = "an added column is NULL in the rows that exist, so it takes no NOT NULL, DEFAULT or key";
-            return Err(Error::invalid(cause, "add it without, and UPDATE the rows").at(name.location()));
-        }
-        if managed::is_managed(&entry.table) {
-            added.type_as_postgres();
-        }
-        let is_added = |new: &str| !skips || entry.columns.iter().all(|(old, _)| old.name != new);
-        added.columns.retain(|(new, _)| is_added(&new.text));
-        added.options.retain(|(key, _)| key.text.split_once('.').is_none_or(|(_, column)| is_added(column)));
-        let definition = Definition::Table(TableSyntax { like: Some((name.clone(), Vec::new())), ..added });
-        let create =
-            Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition };
-        let altered = planner::define(&create, &objects.catalog, &self.shared.functions)?;
-        if let Entry::Table(altered) = &altered {
-            check_mirror(&altered.table)?;
-        }
-        self.check_views_fit(&name.text, &altered, None, &objects).await?;
-        let mut stored =
-            Stored::new(altered, None).created_at(objects.stored(&name.text)?.and_then(|old| old.created_ms));
-        let warnings = objects.keep_indexes(&name.text, &mut stored)?;
-        self.shared.host.replace_object(&name.text, objects.definition(&name.text), Some(&stored.encode()?)).await?;
-        Ok(Outcome { warnings, ..Outcome::done("ALTER TABLE") })
     }
 
     pub(super) async fn truncate(&self, names: &[Name]) -> Result<Outcome> {

@@ -1,6 +1,7 @@
 //! Which views and jobs read an object, and what that means for `DROP`.
 
 use crate::catalog::Entry;
+use crate::catalog::databases::key_of;
 use crate::data::SqlType;
 use crate::session::objects::Objects;
 use crate::session::views::job_of_view;
@@ -8,7 +9,7 @@ use crate::session::{Error, Outcome, Resource, Result, Role, Session};
 use crate::syntax::{Name, ObjectKind, Query, on_large_stack};
 use crate::tables::{MapFormat, Table, managed};
 
-/// A stored view, and a name in its query.
+/// A view, and a name in its query.
 struct Edge {
     view: String,
     kind: ObjectKind,
@@ -17,13 +18,17 @@ struct Edge {
 
 impl Objects {
     fn edges(&self) -> Result<Vec<Edge>> {
+        self.edges_of(|view| self.definition(view).is_some())
+    }
+
+    fn edges_of(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Edge>> {
         let mut edges = Vec::new();
-        for (view, entry) in self.catalog.entries.iter().filter(|(name, _)| self.definition(name).is_some()) {
+        for (view, entry) in self.catalog.entries.iter().filter(|(name, _)| is_wanted(name)) {
             let (Entry::View(definition) | Entry::MaterializedView(definition)) = entry else { continue };
             let names =
                 on_large_stack(|| Ok(Query::parse(&definition.query).map(|it| it.tables()).unwrap_or_default()))?;
-            for mut parts in names {
-                let own = if self.catalog.resolve(&parts).is_some() { parts.pop() } else { None };
+            for parts in names {
+                let own = if self.catalog.resolve(&parts).is_some() { key_of(&parts) } else { None };
                 edges.push(Edge {
                     view: view.clone(),
                     kind: entry.kind(),
@@ -93,7 +98,7 @@ impl Session {
         let mut changed = objects.clone();
         changed.catalog.entries.insert(name.to_owned(), entry.clone());
         changed.results.extend(result.map(|table| (name.to_owned(), table.clone())));
-        for Edge { view, .. } in objects.edges()?.into_iter().filter(|edge| edge.reads == name) {
+        for Edge { view, .. } in objects.edges_of(|_| true)?.into_iter().filter(|edge| edge.reads == name) {
             let Some(Entry::View(definition)) = objects.catalog.entries.get(&view) else { continue };
             let query = Query::parse(&definition.query)?;
             let before = self.columns_over(&query, objects).await;
@@ -106,7 +111,7 @@ impl Session {
     }
 
     async fn columns_over(&self, query: &Query, objects: &Objects) -> Option<Vec<(String, SqlType)>> {
-        let columns = self.batch(query, objects).await.ok()?.columns(query, &[]).ok()?;
+        let columns = self.columns_of(query, objects).await.ok()?;
         Some(columns.into_iter().map(|column| (column.name, column.ty)).collect())
     }
 
@@ -143,23 +148,33 @@ impl Session {
     ) -> Result<Outcome> {
         self.check_administrator()?;
         let objects = self.objects().await?;
+        let names = Vec::from_iter(
+            names.iter().filter(|name| !if_exists || objects.catalog.entries.contains_key(&name.text)).cloned(),
+        );
+        names.iter().try_for_each(|name| self.check_kind(kind, name, false, &objects))?;
+        let warnings = self.drop_in_order(&names, cascades).await?;
+        Ok(Outcome { warnings, ..Outcome::done(format!("DROP {}", kind.to_string().to_uppercase())) })
+    }
+
+    /// Drops stored objects, each after the views that read it. Returns warnings.
+    pub(in crate::session) async fn drop_in_order(&mut self, names: &[Name], cascades: bool) -> Result<Vec<String>> {
+        let objects = self.objects().await?;
         let (mut edges, mut order) = (objects.edges()?, Vec::new());
-        for name in names.iter().filter(|name| !if_exists || objects.catalog.entries.contains_key(&name.text)) {
-            self.check_kind(kind, name, false, &objects)?;
+        for name in names {
             if !cascades {
                 self.check_unused(name, &objects, names)?;
             }
-            add_with_readers(&name.text, kind, &mut edges, &mut order);
+            add_with_readers(&name.text, objects.catalog.find(name)?.kind(), &mut edges, &mut order);
         }
         let is_named = |name: &str| names.iter().any(|named| named.text == name);
         order.retain(|(name, _)| cascades || is_named(name));
         order.iter().try_for_each(|(name, _)| self.check_no_jobs(name, &objects))?;
-        let mut outcome = Outcome::done(format!("DROP {}", kind.to_string().to_uppercase()));
+        let mut warnings = Vec::new();
         for (text, kind) in order {
-            outcome.warnings.extend((!is_named(&text)).then(|| format!("the {kind} {text} was dropped too")));
+            warnings.extend((!is_named(&text)).then(|| format!("the {kind} {text} was dropped too")));
             self.drop_object(kind, &Name { text, ..names[0].clone() }, true, false).await?;
         }
-        Ok(outcome)
+        Ok(warnings)
     }
 
     pub(super) async fn show_dependencies(&self) -> Result<Outcome> {

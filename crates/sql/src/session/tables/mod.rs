@@ -13,6 +13,7 @@ mod subscribe;
 mod writes;
 mod zones;
 
+pub(super) use definitions::check_altered;
 pub(super) use hashes::job_of_hashes;
 pub use store::Store;
 pub(super) use streams::{clock_warnings, followed_tables, job_warnings};
@@ -47,7 +48,7 @@ impl Session {
                 self.create(&Statement::Create(create.clone()), create, Some(prefix)).await
             }
             Grid::Truncate(names) => self.truncate(names).await,
-            Grid::AddColumns(name, added, skips) => self.add_columns(name, added, *skips).await,
+            Grid::Catalog(statement) => self.execute_on_catalog(statement).await,
             Grid::Drop { kind, names, if_exists, cascades } => self.drop_all(*kind, names, *if_exists, *cascades).await,
             Grid::Flush(view) => {
                 let mut outcome = self.flush(view.as_ref()).await?;

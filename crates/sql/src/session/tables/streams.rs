@@ -1,6 +1,7 @@
 //! Tables, maps and materialized views as the inputs of streaming statements, and `FLUSH`.
 
 use super::job_of_hashes;
+use crate::catalog::databases::key_of;
 use crate::catalog::{Entry, TableEntry};
 use crate::expr::Expr;
 use crate::plan::{Op, Plan};
@@ -27,6 +28,7 @@ pub(in crate::session) fn followed_tables(plan: &Plan) -> Vec<&Table> {
 pub(super) fn expressions(op: &Op) -> Vec<&Expr> {
     match op {
         Op::Scan(scan) => scan.projection.iter().collect(),
+        Op::Stamp(values) => values.iter().collect(),
         Op::Values(rows) => rows.iter().flatten().collect(),
         Op::Calc { filter, projection } => projection.iter().chain(filter).collect(),
         Op::Join(join) => join.condition.iter().collect(),
@@ -62,7 +64,8 @@ pub(in crate::session) fn job_warnings(plan: &Plan, savepoint: Option<&Savepoint
 pub(in crate::session) fn clock_warnings(plan: &Plan) -> Result<Vec<String>> {
     let is_frozen = plan.nodes.iter().enumerate().any(|(at, node)| {
         // By itself, NOW() may stamp a result or be a table's event time.
-        let may_stamp = at + 2 == plan.nodes.len() || matches!(&node.op, Op::Scan(scan) if scan.watermark.is_some());
+        let may_stamp = at + 2 == plan.nodes.len() && !matches!(node.op, Op::Stamp(_))
+            || matches!(&node.op, Op::Scan(scan) if scan.watermark.is_some());
         matches!(node.op, Op::Deadlines(_)) && is_bounded(plan)
             || expressions(&node.op).into_iter().any(|expr| calls(expr, "now") && !(may_stamp && expr.is_clock()))
     });
@@ -94,11 +97,16 @@ impl Session {
         let (host, follows_all) = (&self.shared.host, self.state.get(FOLLOW_VIEWS) == Some("true"));
         for query in queries {
             for parts in planner::tables_read(query, &objects.catalog)? {
-                let Some(name) = parts.last().filter(|name| targets.iter().all(|it| it.text != **name)) else {
+                let Some(name) = &key_of(&parts).filter(|name| targets.iter().all(|it| it.text != *name)) else {
                     continue;
                 };
                 let table = match objects.results.get(name) {
                     Some(result) if follows_all || objects.following.contains_key(name) => result.clone(),
+                    Some(_) if objects.stored(name)?.and_then(|it| it.zone) != self.zone().map(|it| it.to_string()) => {
+                        let cause =
+                            format!("the materialized view {name} would be computed again in another time zone");
+                        return Err(Error::invalid(cause, format!("SET '{FOLLOW_VIEWS}' = 'true' to read its rows")));
+                    }
                     _ if objects.catalog.entries.contains_key(name) => continue,
                     _ => {
                         let Some(map) = host.maps().await?.into_iter().find(|map| map.name == *name) else { continue };

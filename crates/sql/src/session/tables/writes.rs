@@ -1,5 +1,6 @@
 //! `INSERT`, `UPDATE` and `DELETE` that go straight to a table's partitions.
 
+use crate::catalog::databases::key_of;
 use crate::catalog::{Entry, TableEntry};
 use crate::data::{Column, Row, SqlType};
 use crate::expr::RowEvaluator;
@@ -10,6 +11,7 @@ use crate::session::statements::is_streaming;
 use crate::session::{Error, Outcome, Result, Role, Rows, Session};
 use crate::syntax::{Name, Query, Statement, Verb, Write};
 use crate::tables::{MapFormat, managed};
+use datafusion::arrow::datatypes::DataType;
 use futures::TryStreamExt;
 use keystead_sql_direct::access::Condition;
 use keystead_sql_direct::{Edit, Rule, Writer, assign, check_assignment};
@@ -31,7 +33,7 @@ fn check_width(given: usize, targets: &[usize], table: &Name) -> Result<()> {
 impl Session {
     pub(super) fn row_planner<'a>(&self, entry: &'a TableEntry) -> RowPlanner<'a> {
         let functions = self.shared.functions.at(Timestamp(self.shared.host.now_ms().cast_signed()));
-        RowPlanner::new(entry, functions, &[])
+        RowPlanner::new(entry, functions.in_zone(self.zone()), &[])
     }
 
     /// One that can also call workers, which a column's default cannot.
@@ -90,7 +92,7 @@ impl Session {
             };
         }
         // A job that read its own table would never come to rest.
-        let reads_itself = read.iter().any(|name| name.last() == Some(&table.name));
+        let reads_itself = read.iter().any(|name| key_of(name).as_ref().or(name.last()) == Some(&table.name));
         // A job can neither enforce a key, nor carry updates into an append-only table.
         let is_appended = |name: &Vec<String>| matches!(objects.catalog.resolve(name), Some(Entry::Table(entry)) if managed::is_append_only(&entry.table));
         let suits_job = !managed::enforces_key(table) || managed::is_append_only(table) && read.iter().all(is_appended);
@@ -106,7 +108,12 @@ impl Session {
         Ok(None)
     }
 
-    pub(super) async fn write(&self, write: &Write, objects: &Objects, parameters: &[Parameter]) -> Result<Outcome> {
+    pub(in crate::session) async fn write(
+        &self,
+        write: &Write,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<Outcome> {
         finish(write, self.prepare(write, objects, parameters).await?).await
     }
 
@@ -141,8 +148,9 @@ impl Session {
                 propose_values(&mut writer, &planner, write, columns).await?;
             }
             (Verb::Insert { columns, query, .. }, _) => {
-                let (targets, mut rows) =
-                    (planner.targets(columns)?, self.rows_once(query, objects, parameters).await?);
+                let targets = planner.targets(columns)?;
+                let types = targets.iter().map(|at| planner.type_of(&table.columns[*at])).collect();
+                let mut rows = self.rows_once(query, types, objects, parameters).await?;
                 check_width(rows.columns.len(), &targets, &write.table)?;
                 let pairs: Vec<_> =
                     rows.columns.iter().zip(&targets).map(|(from, to)| (&from.ty, &table.columns[*to])).collect();
@@ -159,7 +167,8 @@ impl Session {
             }
             (_, Some(keys)) => keys.into_iter().try_for_each(|key| writer.edit.select_key(key))?,
             (_, None) => {
-                let mut rows = self.rows_once(write.query(), objects, parameters).await?;
+                let types = entry.columns.iter().map(|(column, _)| planner.type_of(column)).collect();
+                let mut rows = self.rows_once(write.query(), types, objects, parameters).await?;
                 while let Some(page) = rows.changes.try_next().await? {
                     for (_, row) in page {
                         let physical =
@@ -180,7 +189,13 @@ impl Session {
         self.shared.host.store(Role::Write, MapFormat::new(&entry.table)?.map()).map(|_| entry)
     }
 
-    async fn rows_once(&self, query: &Query, objects: &Objects, parameters: &[Parameter]) -> Result<Rows> {
+    async fn rows_once(
+        &self,
+        query: &Query,
+        targets: Vec<DataType>,
+        objects: &Objects,
+        parameters: &[Parameter],
+    ) -> Result<Rows> {
         if is_streaming(query, &objects.catalog)? {
             let cause = "this statement can read only tables of the grid";
             return Err(Error::invalid(
@@ -188,7 +203,9 @@ impl Session {
                 "load the rows of another table or a process function with a plain INSERT INTO first",
             ));
         }
-        self.batch(query, objects).await?.run(query, parameters).await
+        let mut batch = self.batch(query, objects).await?;
+        batch.targets = targets;
+        batch.run(query, parameters).await
     }
 
     /// The result of `RETURNING`, without rows.

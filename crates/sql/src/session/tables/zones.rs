@@ -1,15 +1,19 @@
-//! Tells which of a statement's timestamps belong to `TIMESTAMPTZ` columns.
+//! The timestamps that a session exchanges with its client.
 //!
-//! Plans have one type of timestamp, in UTC. Drivers convert from their own time zone only if they are told
-//! `timestamptz`, so this is traced by the names of the columns.
+//! In UTC, plans have one type of timestamp. Drivers convert from their own time zone only if they are told
+//! `timestamptz`, so this is traced by the names of the columns. In other zones, results have only local times.
 
 use crate::catalog::Entry;
+use crate::catalog::databases::key_of;
 use crate::data::SqlType;
-use crate::planner::{self, writes::parameter_of};
-use crate::session::{Result, Session};
+use crate::planner::{self, Parameter, writes::parameter_of};
+use crate::session::{Error, Result, Session};
 use crate::syntax::{Statement, Verb, Write};
-use crate::tables::managed;
+use crate::tables::{Table, managed};
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SetExpr, visit_expressions};
+use keystead_sql_exec::data::instants;
+use keystead_sql_exec::plan::zones::column_type;
+use keystead_stream::engine::windows::Zone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -62,10 +66,34 @@ impl Zones {
 }
 
 impl Session {
+    /// Its time zone, unless that is UTC.
+    pub(crate) fn zone(&self) -> Option<Zone> {
+        self.state.get("table.local-time-zone").and_then(|_| self.state.planning().ok()?.zone())
+    }
+
+    /// A parameter does not say whether it is an instant or a local time.
+    pub(in crate::session) fn check_parameters(&self, parameters: &[Parameter]) -> Result<()> {
+        let is_time = |(value, ty): &Parameter| !value.is_null() && !instants::marks(&ty.to_arrow()).is_empty();
+        if self.zone().is_some() && parameters.iter().any(is_time) {
+            let remedy = "pass it as text, which is a local time unless it has an offset";
+            return Err(Error::invalid("outside UTC, a parameter cannot be a timestamp", remedy));
+        }
+        Ok(())
+    }
+
+    /// Refuses a statement that passes instants on as they are stored.
+    pub(super) fn check_unconverted(&self, statement: &str, table: &Table) -> Result<()> {
+        let zone = self.zone();
+        table.columns.iter().find(|it| instants::has_any(&column_type(table, it, zone))).map_or(Ok(()), |column| {
+            let cause = format!("{statement} does not convert `{}` to or from the session's time zone", column.name);
+            Err(Error::invalid(cause, "RESET 'table.local-time-zone' first"))
+        })
+    }
+
     pub(crate) async fn zones(&self, statement: &Statement) -> Result<Zones> {
         let (objects, write, mut zones) = (self.objects().await?, Write::in_statement(statement), Zones::default());
         let (query, result) = match (statement, &write) {
-            _ if !objects.has_zones => return Ok(zones),
+            _ if !objects.has_zones || self.zone().is_some() => return Ok(zones),
             (Statement::Query(query), _) => (query, Some(query)),
             (Statement::Grid(grid), None) => match grid.subscription() {
                 Some(subscribe) => (&subscribe.query, None),
@@ -74,7 +102,9 @@ impl Session {
             (_, Some(write)) => (write.query(), write.returning.as_ref()),
             _ => return Ok(zones),
         };
-        let read = planner::tables_read(query, &objects.catalog)?.into_iter().filter_map(|mut name| name.pop());
+        let read = planner::tables_read(query, &objects.catalog)?
+            .into_iter()
+            .filter_map(|mut name| key_of(&name).or_else(|| name.pop()));
         let (mut open, mut seen) =
             (Vec::from_iter(read.chain(write.iter().map(|it| it.table.text.clone()))), BTreeSet::new());
         while let Some(name) = open.pop() {

@@ -1,0 +1,104 @@
+//! Applies `ALTER TABLE` to a table's definition, which is then checked like a new one.
+
+use super::{Catalog, Entry};
+use crate::functions::Functions;
+use crate::planner;
+use crate::syntax::{Change, Create, Definition, MAX_COLUMNS, Name, Place, TableSyntax, invalid, refuse, unknown};
+use crate::tables::managed;
+use keystead_stream::Result;
+
+/// Followed by a column's name, these options are part of its definition.
+const OF_COLUMNS: [&str; 3] = [managed::DEFAULT, managed::LENGTH, managed::ZONED];
+
+pub(crate) fn altered(name: &Name, changes: &[Change], catalog: &Catalog, functions: &Functions) -> Result<Entry> {
+    let is_managed = matches!(catalog.find(name)?, Entry::Table(it) if managed::is_managed(&it.table));
+    let mut table =
+        planner::inherit(&TableSyntax { like: Some((name.clone(), Vec::new())), ..TableSyntax::default() }, catalog)?;
+    let defined = changes
+        .iter()
+        .try_for_each(|change| apply(&mut table, change.clone(), is_managed))
+        .and_then(|()| planner::define(&Create::replacing(name, Definition::Table(table)), catalog, functions));
+    // The positions in stored expressions are not those of this statement.
+    defined.map_err(|error| error.at(name.location()))
+}
+
+fn position(table: &TableSyntax, column: &Name) -> Result<usize> {
+    let names = || table.columns.iter().map(|(name, _)| name.text.as_str());
+    names().position(|name| name == column.text).ok_or_else(|| unknown("column", &column.text, names()))
+}
+
+fn check_presence(what: &str, is_present: bool, is_new: bool) -> Result<()> {
+    match (is_present, is_new) {
+        (true, true) => Err(refuse(format!("the table already has a {what}"), "use MODIFY")),
+        (false, false) => Err(refuse(format!("the table has no {what}"), "ADD defines one")),
+        _ => Ok(()),
+    }
+}
+
+/// Removes a column, and returns where it was.
+fn remove(table: &mut TableSyntax, column: &Name) -> Result<usize> {
+    let at = position(table, column)?;
+    table.columns.remove(at);
+    table
+        .options
+        .retain(|(key, _)| OF_COLUMNS.iter().all(|prefix| key.text.strip_prefix(prefix) != Some(&column.text)));
+    Ok(at)
+}
+
+fn apply(table: &mut TableSyntax, change: Change, is_managed: bool) -> Result<()> {
+    match change {
+        Change::Put { element, if_not_exists: true, .. }
+            if element.columns.iter().any(|(name, _)| position(table, name).is_ok()) => {}
+        Change::Put { mut element, place, is_new, .. } => {
+            if is_managed {
+                element.type_as_postgres();
+            }
+            put(table, *element, place.as_ref(), is_new)?;
+        }
+        Change::DropColumn(column) => drop(remove(table, &column)?),
+        Change::DropKey => check_presence("primary key", !std::mem::take(&mut table.primary_key).is_empty(), false)?,
+        Change::DropWatermark => check_presence("watermark", table.watermark.take().is_some(), false)?,
+        Change::RenameColumn(old, new) => {
+            position(table, &old)?;
+            let names = table.columns.iter_mut().map(|(name, _)| name).chain(&mut table.primary_key);
+            names.filter(|name| name.text == old.text).for_each(|name| name.clone_from(&new));
+            for (key, _) in &mut table.options {
+                if let Some(prefix) = key.text.strip_suffix(&old.text).filter(|prefix| OF_COLUMNS.contains(prefix)) {
+                    key.text = format!("{prefix}{}", new.text);
+                }
+            }
+        }
+        Change::Set(key, value) => {
+            table.options.retain(|(old, _)| old.text != key.text);
+            table.options.push((key, value));
+        }
+        Change::Reset(key) => table.options.retain(|(old, _)| old.text != key),
+    }
+    Ok(())
+}
+
+fn put(table: &mut TableSyntax, element: TableSyntax, place: Option<&Place>, is_new: bool) -> Result<()> {
+    let options = Vec::from_iter(element.all_options().cloned());
+    if !element.primary_key.is_empty() {
+        check_presence("primary key", !table.primary_key.is_empty(), is_new)?;
+        table.primary_key = element.primary_key;
+    }
+    if let Some(watermark) = element.watermark {
+        check_presence("watermark", table.watermark.replace(watermark).is_some(), is_new)?;
+    }
+    for (name, kind) in element.columns {
+        let usual = if is_new { table.columns.len() } else { remove(table, &name)? };
+        check_presence(&format!("column `{}`", name.text), position(table, &name).is_ok(), true)?;
+        if table.columns.len() >= MAX_COLUMNS {
+            return Err(invalid(format!("a table has at most {MAX_COLUMNS} columns")));
+        }
+        let at = match place {
+            Some(Place::First) => 0,
+            Some(Place::After(other)) => position(table, other)? + 1,
+            None => usual,
+        };
+        table.columns.insert(at, (name, kind));
+    }
+    table.options.extend(options);
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! `CREATE TABLE AS` and `REPLACE TABLE AS`: a `CREATE TABLE` with a query's columns, and an `INSERT` of its rows.
+
+use crate::catalog::databases::key_of;
+use crate::data::{Column, SqlType};
+use crate::planner;
+use crate::session::statements::is_streaming;
+use crate::session::{Error, Outcome, Result, Session};
+use crate::syntax::{
+    ColumnKind, Create, Definition, Insert, MAX_COLUMNS, Name, ObjectKind, Query, Statement, TableSyntax, Write,
+};
+use crate::tables::managed::ZONED;
+
+/// Puts a query's columns behind those that are only declared. A declaration of one of them gives it its type.
+fn add_columns(table: &mut TableSyntax, names: &[Name], selected: Vec<Column>, order: &[Name]) -> Result<()> {
+    for (name, Column { ty, .. }) in names.iter().zip(selected) {
+        let declared = table.columns.iter().position(|(it, _)| it.text == name.text).map(|at| table.columns.remove(at));
+        if declared.is_none() && ty == SqlType::Null {
+            return Err(Error::invalid(format!("the column `{}` has no type", name.text), "CAST its NULL"));
+        }
+        table.columns.push(declared.unwrap_or((name.clone(), ColumnKind::Physical { ty, nullable: true })));
+    }
+    let place = |name: &Name| order.iter().position(|it| it.text == name.text);
+    if !order.is_empty() && (order.len() != names.len() || names.iter().any(|name| place(name).is_none())) {
+        return Err(Error::invalid(
+            "a list without types must have the names of the query's columns",
+            "name them with AS in the query",
+        ));
+    } else if table.columns.len() > MAX_COLUMNS {
+        return Err(Error::invalid(format!("a table has at most {MAX_COLUMNS} columns"), "select fewer"));
+    }
+    table.columns.sort_by_key(|(name, _)| place(name));
+    Ok(())
+}
+
+impl Session {
+    pub(super) async fn create_as(
+        &mut self,
+        create: &Create,
+        order: &[Name],
+        query: &Query,
+        must_exist: bool,
+    ) -> Result<Outcome> {
+        let (before, name, key) = (self.objects().await?, &create.name, &create.name.text);
+        let refused = |cause: &str, remedy: &str| Err(Error::invalid(cause, remedy).at(name.location()));
+        if must_exist {
+            before.catalog.find(name)?;
+        }
+        if create.temporary || self.state.temporary.contains_key(key) {
+            return refused("CREATE TABLE AS cannot fill a temporary table", "use CREATE TABLE and INSERT INTO");
+        } else if create.if_not_exists && before.definition(key).is_some() {
+            return Ok(Outcome {
+                warnings: vec![format!("{key} exists, so no rows were inserted")],
+                ..Outcome::done("CREATE TABLE")
+            });
+        } else if planner::tables_read(query, &before.catalog)?.iter().any(|parts| key_of(parts).as_ref() == Some(key))
+        {
+            return refused("the query reads the table that it defines", "choose another name");
+        }
+        let is_streamed = is_streaming(query, &before.catalog)?;
+        let streams = match self.with_streams(&Statement::Query(query.clone()), before.clone()).await {
+            Err(_) if !is_streamed => (*before).clone(),
+            streams => streams?,
+        };
+        let selected = self.columns_of(query, if is_streamed { &streams } else { &before }).await?;
+        // If only a batch query can read its tables, the columns get local times.
+        let mut zoned =
+            planner::zoned_columns(query, &selected, &streams.catalog, &streams.functions).unwrap_or_default();
+        let columns = Vec::from_iter(selected.iter().map(|column| Name { text: column.name.clone(), ..name.clone() }));
+        // If another session creates the table now, this one must neither fill nor drop it.
+        let mut create = Create { if_not_exists: false, ..create.clone() };
+        if let Definition::Table(table) = &mut create.definition {
+            if table.like.is_some() {
+                return refused("a table cannot have both LIKE and AS", "use CREATE TABLE and INSERT INTO");
+            }
+            zoned.retain(|key, _| table.columns.iter().all(|(declared, _)| key[ZONED.len()..] != declared.text));
+            table.options.extend(zoned.into_iter().map(|(text, value)| (Name { text, ..name.clone() }, value)));
+            add_columns(table, &columns, selected, order).map_err(|error| error.at(name.location()))?;
+        }
+        let created = self.execute_inner(&Statement::Create(create)).await?;
+        let (after, insert) =
+            (self.objects().await?, Insert { table: name.clone(), columns, query: query.clone(), options: Vec::new() });
+        // As in Postgres, a table of the grid gets the present rows of other such tables.
+        let inserted = match after.is_managed(key) && !is_streaming(query, &after.catalog)? {
+            true => self.write(&Write::of(&insert), &after, &[]).await,
+            false => self.execute_inner(&Statement::Insert(vec![insert])).await,
+        };
+        match inserted {
+            Ok(Outcome { job, warnings, .. }) => {
+                Ok(Outcome { job, warnings: [created.warnings, warnings].concat(), ..created })
+            }
+            Err(error) => {
+                match before.definition(key) {
+                    None => drop(self.drop_object(ObjectKind::Table, name, true, false).await),
+                    old => drop(self.shared.host.replace_object(key, after.definition(key), old).await),
+                }
+                Err(error)
+            }
+        }
+    }
+}

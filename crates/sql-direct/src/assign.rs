@@ -13,6 +13,7 @@ fn fits(from: &SqlType, to: &SqlType) -> bool {
     match (from, to) {
         (Null | String, _) | (Timestamp(_) | Date, Timestamp(_) | Date) => true,
         (Array(from), Array(to)) => fits(from, to),
+        (SqlType::Multiset(from), SqlType::Multiset(to)) => fits(from, to),
         (Map(from_key, from), Map(to_key, to)) => fits(from_key, to_key) && fits(from, to),
         (Row(from), Row(to)) => from.len() == to.len() && from.iter().zip(to).all(|(a, b)| fits(&a.ty, &b.ty)),
         _ => from == to || from.is_numeric() && to.is_numeric(),

@@ -41,7 +41,7 @@ pub fn as_json(changes: Vec<(Kind, Row)>, columns: &[Column]) -> Vec<Vec<(Kind, 
 
 /// Whether Postgres has no such type, so that its values are sent as JSON text.
 pub fn is_foreign(ty: &SqlType) -> bool {
-    let is_nested = |ty: &SqlType| matches!(ty, SqlType::Null | SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
+    let is_nested = |ty: &SqlType| *ty == SqlType::Null || ty.is_nested();
     if let SqlType::Array(element) = ty { is_nested(element) } else { is_nested(ty) }
 }
 

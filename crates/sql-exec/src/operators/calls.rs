@@ -26,6 +26,8 @@ pub(super) enum Purpose {
     /// `FIRST_VALUE` or `LAST_VALUE` with retractions.
     Oldest,
     Newest,
+    /// `PERCENTILE`: each value with the number of its rows.
+    Ranked,
 }
 
 /// The values of some columns, in rows of their own. `DISTINCT` calls with the same arguments share one.
@@ -43,7 +45,7 @@ pub(super) struct Set {
 pub(super) struct Tally {
     /// Rises with the first arrival of each entry.
     pub(super) order: u64,
-    /// For each member of the set, the rows with these values. Without retractions it is 0 or 1.
+    /// For each member of the set, the rows with these values. It is 0 or 1 unless the set needs the number.
     pub(super) counts: SmallVec<[u64; 4]>,
     pub(super) values: Row,
 }
@@ -136,6 +138,7 @@ impl Calls {
             Function::Max if self.retracts => Some(Purpose::Largest),
             Function::First if self.retracts => Some(Purpose::Oldest),
             Function::Last if self.retracts => Some(Purpose::Newest),
+            Function::Percentile if !(is_windowed && call.is_distinct) => Some(Purpose::Ranked),
             _ => call.is_distinct.then_some(Purpose::Distinct),
         })
     }
@@ -196,11 +199,14 @@ impl Calls {
         if takers == 0 {
             return Ok(0);
         }
-        for column in &set.columns {
+        let is_ranked = set.purpose == Purpose::Ranked;
+        let counts_rows = self.retracts || is_ranked;
+        // The percentage is the same in all rows.
+        for (_, column) in set.columns.iter().enumerate().filter(|(at, _)| !(is_ranked && *at == 1)) {
             codec::put_sortable(key, &delta.row[*column], set.purpose == Purpose::Largest, true);
         }
         match entries.get(cx, key)? {
-            Some(tally) if !self.retracts && takers & !tally.present() == 0 => return Ok(0),
+            Some(tally) if !counts_rows && takers & !tally.present() == 0 => return Ok(0),
             Some(_) => {}
             None if delta.adds => {
                 let kept = set.columns.iter().filter(|_| set.keeps_values);
@@ -220,7 +226,7 @@ impl Calls {
         let before = tally.present();
         for bit in bits(takers) {
             let count = tally.counts.get_mut(bit).ok_or_else(super::state::damaged)?;
-            *count = match (self.retracts, delta.adds) {
+            *count = match (counts_rows, delta.adds) {
                 (false, _) => 1,
                 (true, true) => *count + 1,
                 (true, false) => count.saturating_sub(1),

@@ -1,6 +1,7 @@
 //! Aggregates whose results are available after every row, for `GROUP BY` and `OVER`.
 
 use super::calls::{Calls, Delta, Purpose, Set, Tally, bits};
+use super::percentiles;
 use super::state::{Key, Place, Sorted, damaged};
 use crate::aggregates::State;
 use crate::data::{Row, Value, codec};
@@ -36,7 +37,7 @@ impl Running {
 
     pub(super) fn bytes(&self) -> usize {
         let sets = self.sets.iter().map(|set| size_of_val(set) + set.bytes());
-        size_of_val(&self.states[..]) + sets.sum::<usize>()
+        size_of_val(&self.states[..]) + sets.chain(self.states.iter().map(State::bag_bytes)).sum::<usize>()
     }
 
     /// Adds or retracts a row. `key` is scratch space.
@@ -59,6 +60,7 @@ impl Running {
                     }
                 }
                 Purpose::Smallest | Purpose::Largest => drop(calls.tally(set, entries, cx, key, delta, 0)?),
+                Purpose::Ranked => percentiles::update(&calls.list[set.members[0]], entries, cx, delta, key)?,
                 Purpose::Oldest | Purpose::Newest => {
                     if calls.list[set.members[0]].takes(delta.row) {
                         track_arrival(set, entries, &mut self.states[set.members[0]].count, cx, delta, key)?;
@@ -77,8 +79,10 @@ impl Running {
         }
         for (set, entries) in calls.sets.iter().zip(&mut self.sets).filter(|(set, _)| set.purpose != Purpose::Distinct)
         {
-            let first = entries.first(cx)?.and_then(|(_, tally)| tally.values.first());
-            out[start + set.members[0]] = first.cloned().unwrap_or(Value::Null);
+            out[start + set.members[0]] = match set.purpose {
+                Purpose::Ranked => percentiles::result(&calls.list[set.members[0]], entries, cx)?,
+                _ => entries.first(cx)?.and_then(|(_, tally)| tally.values.first()).cloned().unwrap_or(Value::Null),
+            };
         }
         Ok(())
     }

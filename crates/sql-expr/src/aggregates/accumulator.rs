@@ -90,6 +90,10 @@ impl Accumulator {
         };
         let items = self.state.items();
         let seen = self.seen.capacity() * (size_of::<(Row, (usize, u64))>() + size_of::<Value>());
-        size_of::<Self>() + size(&self.state.value) + items.last().map_or(0, size) * items.len() + seen
+        size_of::<Self>()
+            + size(&self.state.value)
+            + items.last().map_or(0, size) * items.len()
+            + seen
+            + self.state.bag_bytes()
     }
 }

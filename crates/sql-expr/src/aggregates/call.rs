@@ -1,12 +1,14 @@
 //! One call of an aggregate function: how rows, retractions and merges change its state.
 
 use super::Aggregate;
+use super::bag::Bag;
 use super::function::{Function, result_type, unknown};
-use super::numbers;
-use crate::data::{SqlType, Value, codec};
+use super::{collections, numbers, percentile};
+use crate::data::{SqlType, Value, codec, multiset};
 use crate::functions::{Functions, workers};
 use keystead_stream::engine::varint;
 use keystead_stream::{Error, ErrorKind, Result};
+use std::borrow::Cow;
 
 /// The state of a call. It is stored as the count (signed varint), then the value.
 ///
@@ -16,25 +18,52 @@ use keystead_stream::{Error, ErrorKind, Result};
 /// | variances | see `numbers` |
 /// | `MIN`, `MAX`, `FIRST_VALUE`, `LAST_VALUE` | the result |
 /// | `LISTAGG` | `List` of the separator and the values |
-/// | `ARRAY_AGG`, `SINGLE_VALUE` | `List` of the values |
+/// | `ARRAY_AGG`, `JSON_ARRAYAGG`, `SINGLE_VALUE` | `List` of the values |
 /// | `BOOL_AND`, `BOOL_OR` | `Int`: the number of true values |
+/// | `COLLECT`, `PERCENTILE` | a `Bag` of the values |
+/// | `JSON_OBJECTAGG`, any with `ORDER BY` | a `Bag` of `List`s of the arguments |
 #[derive(Clone, Debug, Default)]
 pub struct State {
     /// The rows that the call has taken.
     pub count: i64,
     pub(super) value: Value,
+    /// Takes the place of a value that is a bag, from its first change on.
+    bag: Option<Box<Bag>>,
 }
 
 impl State {
     #[inline]
     pub fn put(&self, out: &mut Vec<u8>) {
         varint::put_signed(out, self.count);
-        codec::put_value(out, &self.value);
+        match &self.bag {
+            Some(bag) => codec::put_value(out, &bag.stored()),
+            None => codec::put_value(out, &self.value),
+        }
     }
 
     #[inline]
     pub fn take(bytes: &mut &[u8]) -> Result<State> {
-        Ok(State { count: varint::take_signed(bytes).ok_or_else(damaged)?, value: codec::take_value(bytes)? })
+        Ok(State {
+            count: varint::take_signed(bytes).ok_or_else(damaged)?,
+            value: codec::take_value(bytes)?,
+            bag: None,
+        })
+    }
+
+    fn bag(&self) -> Cow<'_, Bag> {
+        self.bag.as_deref().map_or_else(|| Cow::Owned(Bag::read(self.items())), Cow::Borrowed)
+    }
+
+    fn bag_mut(&mut self) -> &mut Bag {
+        let bag = self.bag.take().unwrap_or_else(|| Box::new(Bag::read(self.items())));
+        self.value = Value::Null;
+        self.bag.insert(bag)
+    }
+
+    /// An estimate of the memory that its counted values take.
+    #[inline]
+    pub fn bag_bytes(&self) -> usize {
+        self.bag.as_ref().map_or(0, |bag| bag.bytes)
     }
 
     fn list(&mut self) -> Result<&mut Vec<Value>> {
@@ -103,7 +132,7 @@ impl Call {
             arguments: aggregate.arguments.clone(),
             is_distinct: aggregate.distinct && !ignores_repeats,
             filter: aggregate.filter,
-            skips_nulls: !matches!(function, Function::ArrayAgg | Function::Single | Function::Custom(_)),
+            skips_nulls: function.skips_nulls(),
             is_batched: false,
             function,
             types,
@@ -130,7 +159,7 @@ impl Call {
 
     pub fn initial(&self) -> State {
         match &self.function {
-            Function::Custom(function) => State { count: 0, value: function.initial() },
+            Function::Custom(function) => State { count: 0, value: function.initial(), bag: None },
             _ => State::default(),
         }
     }
@@ -166,10 +195,13 @@ impl Call {
                 return self.settle((!self.is_batched).then_some(state));
             }
             // This also drops the rounding errors of floating-point numbers.
-            _ if state.count == 0 => state.value = Value::Null,
+            _ if state.count == 0 => *state = State::default(),
             Function::Count => {}
             Function::Sum | Function::Avg => {
                 numbers::add(&mut state.value, value, adds).ok_or_else(|| self.overflow())?
+            }
+            Function::Collect | Function::JsonObject | Function::Percentile | Function::Sorted(_) => {
+                self.update_bag(state.bag_mut(), row, columns, adds)?
             }
             Function::Variance { .. } => numbers::add_moments(state, value, adds).ok_or_else(|| self.overflow())?,
             Function::Min | Function::Max | Function::First | Function::Last => self.choose(&mut state.value, value),
@@ -177,7 +209,7 @@ impl Call {
                 let change = i64::from(matches!(value, Value::Bool(true))) * if adds { 1 } else { -1 };
                 state.value = Value::Int(state.value.as_int().unwrap_or(0) + change);
             }
-            Function::ListAgg | Function::ArrayAgg | Function::Single => {
+            Function::ListAgg | Function::ArrayAgg | Function::JsonArray | Function::Single => {
                 let (list, head) = (state.list()?, self.list_head());
                 if list.len() < head {
                     list.push(
@@ -192,6 +224,20 @@ impl Call {
             }
         }
         Ok(())
+    }
+
+    fn update_bag(&self, bag: &mut Bag, row: &[Value], columns: &[usize], adds: bool) -> Result<()> {
+        let (value, count) = match (&self.function, columns) {
+            (Function::Collect, [value]) => (row[*value].clone(), 1),
+            (Function::Percentile, [value, percentage, ..]) => {
+                if bag.parameter.is_null() {
+                    bag.parameter.clone_from(&row[*percentage]);
+                }
+                (row[*value].clone(), percentile::frequency(row, columns))
+            }
+            _ => (Value::List(columns.iter().map(|column| row[*column].clone()).collect()), 1),
+        };
+        bag.add(value, if adds { count } else { -count }).ok_or_else(percentile::overflow)
     }
 
     /// Adds the rows of `other`, which come after those of `state`.
@@ -215,8 +261,14 @@ impl Call {
             Function::And | Function::Or => {
                 state.value = Value::Int(state.value.as_int().unwrap_or(0) + other.value.as_int().unwrap_or(0));
             }
-            Function::ListAgg | Function::ArrayAgg | Function::Single => {
+            Function::ListAgg | Function::ArrayAgg | Function::JsonArray | Function::Single => {
                 state.list()?.extend(other.items().iter().skip(self.list_head()).cloned());
+            }
+            Function::Collect | Function::JsonObject | Function::Percentile | Function::Sorted(_) => {
+                let (bag, more) = (state.bag_mut(), other.bag());
+                more.counts()
+                    .try_for_each(|(value, count)| bag.add(value.clone(), count))
+                    .ok_or_else(percentile::overflow)?;
             }
             Function::Custom(function) => function.merge(&mut state.value, &other.value)?,
         }
@@ -229,7 +281,12 @@ impl Call {
         let number = match &self.function {
             Function::Count => return Ok(Value::Int(state.count)),
             Function::Custom(function) => return function.result(&state.value),
+            Function::Collect => return multiset::from_ordered(state.bag().counts()),
+            Function::JsonArray => return Ok(collections::json_array(state.items())),
+            Function::JsonObject => return collections::json_object(&state.bag()),
+            Function::Sorted(function) => return collections::sorted(function, &state.bag(), self.is_distinct),
             _ if state.count == 0 => Some(Value::Null),
+            Function::Percentile => return percentile::of_bag(&state.bag()),
             Function::Sum => numbers::sum(&state.value, self.scale(), &self.ty),
             Function::Avg => numbers::average(state, self.scale(), &self.ty),
             Function::Variance { is_sample: true, .. } if state.count == 1 => Some(Value::Null),

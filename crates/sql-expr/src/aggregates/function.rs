@@ -24,6 +24,12 @@ pub const DECLARED: [(&str, &[&str]); 11] = [
     ("every", &[]),
 ];
 
+/// Further functions, whose names an earlier release left free for users' functions.
+pub const LATER: [&str; 4] = ["collect", "json_arrayagg", "json_objectagg", "percentile"];
+
+/// Precedes the name of a function that has an `ORDER BY`.
+pub const SORTED: &str = "sorted ";
+
 #[derive(Clone)]
 pub enum Function {
     Count,
@@ -43,6 +49,13 @@ pub enum Function {
     Single,
     And,
     Or,
+    Collect,
+    /// These two get their values as JSON text, and leave out `NULL`.
+    JsonArray,
+    JsonObject,
+    Percentile,
+    /// A function that takes its rows in the order of a further first argument.
+    Sorted(Box<Function>),
     Custom(Arc<dyn AggregateFunction>),
 }
 
@@ -65,8 +78,27 @@ impl Function {
             "single_value" => Function::Single,
             "bool_and" | "every" => Function::And,
             "bool_or" => Function::Or,
-            _ => return None,
+            "collect" => Function::Collect,
+            "json_arrayagg" => Function::JsonArray,
+            "json_objectagg" => Function::JsonObject,
+            "percentile" => Function::Percentile,
+            _ => match Function::built_in(name.strip_prefix(SORTED)?)? {
+                list @ (Function::ListAgg | Function::ArrayAgg | Function::JsonArray) => {
+                    Function::Sorted(Box::new(list))
+                }
+                _ => return None,
+            },
         })
+    }
+
+    /// Whether it ignores the rows in which an argument is `NULL`.
+    pub(super) fn skips_nulls(&self) -> bool {
+        match self {
+            Function::Sorted(function) => function.skips_nulls(),
+            other => {
+                !matches!(other, Function::ArrayAgg | Function::JsonObject | Function::Single | Function::Custom(_))
+            }
+        }
     }
 }
 
@@ -80,6 +112,11 @@ pub fn result_type(name: &str, arguments: &[SqlType]) -> Result<SqlType> {
     let function = Function::built_in(name).ok_or_else(|| unknown(name))?;
     let is_number = |ty: &SqlType| ty.is_numeric() || *ty == SqlType::Null;
     let is_text = |ty: &SqlType| matches!(ty, SqlType::String | SqlType::Null);
+    let is_weighted = match arguments {
+        [value, _] => is_number(value),
+        [value, _, frequency] => is_number(value) && frequency.is_integer(),
+        _ => false,
+    };
     let wrong = |wanted: &str| {
         let given: Vec<String> = arguments.iter().map(SqlType::to_string).collect();
         let cause = format!("{} takes {wanted}, not ({})", name.to_uppercase(), given.join(", "));
@@ -99,6 +136,18 @@ pub fn result_type(name: &str, arguments: &[SqlType]) -> Result<SqlType> {
         (Function::And | Function::Or, [SqlType::Boolean | SqlType::Null]) => Ok(SqlType::Boolean),
         (Function::And | Function::Or, _) => wrong("one boolean"),
         (Function::ArrayAgg, [ty]) => Ok(SqlType::Array(Box::new(ty.clone()))),
+        (Function::Collect, [ty]) => Ok(SqlType::Multiset(Box::new(ty.clone()))),
+        (Function::JsonArray, [_]) | (Function::JsonObject, [_, _]) if arguments.iter().all(is_text) => {
+            Ok(SqlType::String)
+        }
+        (Function::JsonArray, _) => wrong("one value"),
+        (Function::JsonObject, _) => wrong("a string as the key, and a value"),
+        (Function::Percentile, [_, share, ..]) if is_weighted && is_number(share) => Ok(SqlType::Double),
+        (Function::Percentile, [_, SqlType::Array(share), ..]) if is_weighted && is_number(share) => {
+            Ok(SqlType::Array(Box::new(SqlType::Double)))
+        }
+        (Function::Percentile, _) => wrong("a number, a percentage or an array of them, and an optional integer"),
+        (Function::Sorted(_), [_, rest @ ..]) => result_type(&name[SORTED.len()..], rest),
         (_, [ty]) => Ok(ty.clone()),
         _ => wrong("one argument"),
     }
@@ -106,5 +155,6 @@ pub fn result_type(name: &str, arguments: &[SqlType]) -> Result<SqlType> {
 
 pub(super) fn unknown(name: &str) -> Error {
     let cause = format!("the aggregate function {} is not supported in streaming queries", name.to_uppercase());
-    Error::new(ErrorKind::Invalid, cause).with_remedy("use a function that docs/SQL.md lists, or register your own")
+    Error::new(ErrorKind::Invalid, cause)
+        .with_remedy("use a function that docs/SQL-AGGREGATES.md lists, or register your own")
 }

@@ -1,17 +1,20 @@
 //! Aggregate functions with Flink's semantics and result types. Streaming and batch queries share them.
 
 mod accumulator;
+mod bag;
 mod call;
+mod collections;
 mod function;
 mod groups;
 mod numbers;
+pub mod percentile;
 #[cfg(test)]
 mod tests;
 
 pub use accumulator::Accumulator;
 pub use call::{Call, State};
 pub(crate) use function::is_built_in;
-pub use function::{DECLARED, Function, result_type};
+pub use function::{DECLARED, Function, LATER, SORTED, result_type};
 pub use groups::Groups;
 
 use crate::data::SqlType;

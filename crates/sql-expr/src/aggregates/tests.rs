@@ -133,6 +133,8 @@ fn states_have_golden_bytes() {
         ("listagg", SqlType::String, "x", b"\x02\x08\x02\x06\x01,\x06\x01x"),
         ("array_agg", SqlType::Int, "NULL", b"\x02\x08\x01\x00"),
         ("bool_or", SqlType::Boolean, "true false", b"\x04\x03\x02"),
+        ("collect", SqlType::Int, "2 1 2", b"\x06\x08\x05\x00\x03\x02\x03\x02\x03\x04\x03\x04"),
+        ("json_arrayagg", SqlType::String, "1", b"\x02\x08\x01\x06\x011"),
         ("count distinct", SqlType::Int, "2 1 2", b"\x02\x03\x04\x03\x02"),
     ] {
         assert_eq!(encoded(&accumulator(name, &ty, &values(&ty, input))), bytes, "{name}");

@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// Stands in for the fields of a `NULL` row.
 static NULL: Value = Value::Null;
+/// A multiset is a map whose entries have this name.
+const MULTISET: &str = "multiset";
 
 impl SqlType {
     /// The Arrow type that holds it. Of a timestamp's precision only 0, 3 and 6 are told apart.
@@ -35,7 +37,7 @@ impl SqlType {
             SqlType::IntervalDay => DataType::Duration(TimeUnit::Microsecond),
             SqlType::IntervalMonth => DataType::Interval(IntervalUnit::YearMonth),
             SqlType::Array(element) => DataType::List(item_field(element)),
-            SqlType::Map(key, value) => DataType::Map(entries_field(entry_fields(key, value)), false),
+            SqlType::Map(..) | SqlType::Multiset(_) => DataType::Map(entries_field(self), false),
             SqlType::Row(fields) => DataType::Struct(struct_fields(fields)),
         }
     }
@@ -72,6 +74,9 @@ impl SqlType {
                 SqlType::Array(boxed(item)?)
             }
             DataType::Map(entries, _) => match entries.data_type() {
+                DataType::Struct(entry) if entry.len() == 2 && entries.name() == MULTISET => {
+                    SqlType::Multiset(boxed(&entry[0])?)
+                }
                 DataType::Struct(entry) if entry.len() == 2 => SqlType::Map(boxed(&entry[0])?, boxed(&entry[1])?),
                 _ => return Err(unsupported()),
             },
@@ -89,12 +94,14 @@ fn item_field(element: &SqlType) -> FieldRef {
     Arc::new(Field::new("item", element.to_arrow(), true))
 }
 
-fn entry_fields(key: &SqlType, value: &SqlType) -> Fields {
+fn entry_fields(ty: &SqlType) -> Fields {
+    let [key, value] = ty.entry();
     vec![Field::new("key", key.to_arrow(), false), Field::new("value", value.to_arrow(), true)].into()
 }
 
-fn entries_field(entry: Fields) -> FieldRef {
-    Arc::new(Field::new("entries", DataType::Struct(entry), false))
+fn entries_field(ty: &SqlType) -> FieldRef {
+    let name = if let SqlType::Multiset(_) = ty { MULTISET } else { "entries" };
+    Arc::new(Field::new(name, DataType::Struct(entry_fields(ty)), false))
 }
 
 fn struct_fields(fields: &[Column]) -> Fields {
@@ -194,12 +201,13 @@ fn build(ty: &SqlType, values: &[&Value]) -> Result<ArrayRef> {
             let offsets = OffsetBuffer::from_lengths(lists.clone().map(<[Value]>::len));
             Arc::new(ListArray::try_new(item_field(element), offsets, to_array(element, lists.flatten())?, nulls)?)
         }
-        SqlType::Map(key, value) => {
+        SqlType::Map(..) | SqlType::Multiset(_) => {
+            let [key, value] = ty.entry();
             let offsets = OffsetBuffer::from_lengths(lists.clone().map(|parts| parts.len() / 2));
             let keys = to_array(key, lists.clone().flatten().step_by(2))?;
-            let (fields, values) = (entry_fields(key, value), to_array(value, lists.flatten().skip(1).step_by(2))?);
-            let entries = StructArray::try_new(fields.clone(), vec![keys, values], None)?;
-            Arc::new(MapArray::try_new(entries_field(fields), offsets, entries, nulls, false)?)
+            let values = to_array(value, lists.flatten().skip(1).step_by(2))?;
+            let entries = StructArray::try_new(entry_fields(ty), vec![keys, values], None)?;
+            Arc::new(MapArray::try_new(entries_field(ty), offsets, entries, nulls, false)?)
         }
         SqlType::Row(fields) => {
             let array = |(at, field): (usize, &Column)| {

@@ -29,7 +29,7 @@ pub fn write_json(out: &mut Vec<u8>, value: &Value, ty: &SqlType) {
         (Value::List(values), SqlType::Row(fields)) => write_object(out, values, fields),
         (Value::List(values), _) => {
             let has_text_keys = || values.iter().step_by(2).all(|key| matches!(key, Value::Text(_)));
-            let is_object = matches!(ty, SqlType::Map(key, _) if **key == SqlType::String) && has_text_keys();
+            let is_object = *ty.entry()[0] == SqlType::String && has_text_keys();
             out.push(if is_object { b'{' } else { b'[' });
             for (at, value) in values.iter().enumerate() {
                 if at > 0 {
@@ -103,7 +103,8 @@ pub fn parse_json(json: &str, ty: &SqlType) -> Result<Value> {
             let field = |field: &Column| parse_json(object.get(&field.name).map_or("null", |raw| raw.get()), &field.ty);
             fields.iter().map(field).collect::<Result<_>>().map(Value::List)
         }
-        (Some(b'{'), SqlType::Map(key_type, value_type)) => {
+        (Some(b'{'), SqlType::Map(..) | SqlType::Multiset(_)) => {
+            let [key_type, value_type] = ty.entry();
             // The entries keep their order, which is that of their positions in the text.
             let mut entries: Vec<_> = object()?.into_iter().collect();
             entries.sort_by_key(|(_, raw)| raw.get().as_ptr());
@@ -111,9 +112,9 @@ pub fn parse_json(json: &str, ty: &SqlType) -> Result<Value> {
                 |(key, raw): &(String, &RawValue)| [parse_text(key, key_type), parse_json(raw.get(), value_type)];
             entries.iter().flat_map(entry).collect::<Result<_>>().map(Value::List)
         }
-        (Some(b'['), SqlType::Array(_) | SqlType::Map(..)) => {
+        (Some(b'['), SqlType::Array(_) | SqlType::Map(..) | SqlType::Multiset(_)) => {
             let parts: Vec<&RawValue> = serde_json::from_str(json).map_err(|_| invalid())?;
-            if matches!(ty, SqlType::Map(..)) && !parts.len().is_multiple_of(2) {
+            if matches!(ty, SqlType::Map(..) | SqlType::Multiset(_)) && !parts.len().is_multiple_of(2) {
                 return Err(invalid());
             }
             let values = parts.iter().enumerate().map(|(at, raw)| parse_json(raw.get(), part_type(ty, at)));

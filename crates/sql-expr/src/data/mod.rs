@@ -9,7 +9,11 @@ pub mod cells;
 pub mod codec;
 #[doc(hidden)]
 pub mod decimal;
+#[doc(hidden)]
+pub mod instants;
 pub mod json;
+#[doc(hidden)]
+pub mod multiset;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
 pub mod testing;

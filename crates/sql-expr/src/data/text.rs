@@ -38,7 +38,7 @@ pub fn write_text(out: &mut String, value: &Value, ty: &SqlType) {
         (Value::Bytes(bytes), _) => out.push_str(&String::from_utf8_lossy(bytes)),
         (Value::List(values), _) => {
             let (open, close) = match ty {
-                SqlType::Map(..) => ('{', '}'),
+                SqlType::Map(..) | SqlType::Multiset(_) => ('{', '}'),
                 SqlType::Row(_) => ('(', ')'),
                 _ => ('[', ']'),
             };
@@ -58,7 +58,7 @@ pub fn write_text(out: &mut String, value: &Value, ty: &SqlType) {
 pub(crate) fn part_type(ty: &SqlType, at: usize) -> &SqlType {
     match ty {
         SqlType::Array(element) => element,
-        SqlType::Map(key, value) => [key, value][at % 2],
+        SqlType::Map(..) | SqlType::Multiset(_) => ty.entry()[at % 2],
         SqlType::Row(fields) => fields.get(at).map_or(&SqlType::Null, |field| &field.ty),
         _ => &SqlType::Null,
     }

@@ -47,6 +47,8 @@ pub enum SqlType {
     Map(Box<SqlType>, Box<SqlType>),
     /// `List` of the fields.
     Row(Vec<Column>),
+    /// `List` of the distinct elements in their order, each followed by its count as an `Int`.
+    Multiset(Box<SqlType>),
 }
 
 impl SqlType {
@@ -73,7 +75,7 @@ impl SqlType {
                 (1..=decimal::MAX_PRECISION).contains(precision) && (0..=precision.cast_signed()).contains(scale)
             }
             SqlType::Timestamp(precision) => *precision <= 9,
-            SqlType::Array(element) => element.is_valid(),
+            SqlType::Array(element) | SqlType::Multiset(element) => element.is_valid(),
             SqlType::Map(key, value) => key.is_valid() && value.is_valid(),
             SqlType::Row(fields) => fields.iter().all(|field| field.ty.is_valid()),
             _ => true,
@@ -82,13 +84,23 @@ impl SqlType {
 
     #[doc(hidden)]
     pub fn is_nested(&self) -> bool {
-        matches!(self, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_))
+        matches!(self, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_) | SqlType::Multiset(_))
     }
 
     /// The fields of a `ROW`; none for another type.
     #[doc(hidden)]
     pub fn fields(&self) -> &[Column] {
         if let SqlType::Row(fields) = self { fields } else { &[] }
+    }
+
+    /// The types of a map's keys and values, or of a multiset's elements and counts.
+    #[doc(hidden)]
+    pub fn entry(&self) -> [&SqlType; 2] {
+        match self {
+            SqlType::Map(key, value) => [key, value],
+            SqlType::Multiset(element) => [element, &SqlType::Int],
+            _ => [&SqlType::Null; 2],
+        }
     }
 
     pub(crate) fn integer_bits(&self) -> Option<u32> {
@@ -124,7 +136,7 @@ impl SqlType {
             (Value::Int(_), BigInt | Time | Timestamp(_) | IntervalDay) => true,
             (Value::Int(number), TinyInt | SmallInt | Int | Date | IntervalMonth) => self.holds(*number),
             (Value::Decimal(digits), Decimal(precision, _)) => decimal::rescale(*digits, 0, *precision, 0).is_some(),
-            (Value::List(parts), Map(..)) => parts.len().is_multiple_of(2),
+            (Value::List(parts), Map(..) | Multiset(_)) => parts.len().is_multiple_of(2),
             (Value::List(parts), Row(fields)) => parts.len() == fields.len(),
             _ => false,
         }
@@ -164,6 +176,7 @@ impl SqlType {
             (Timestamp(a), Timestamp(b)) => Timestamp(*a.max(b)),
             (Timestamp(precision), Date) | (Date, Timestamp(precision)) => Timestamp(*precision),
             (Array(a), Array(b)) => Array(Box::new(a.common(b)?)),
+            (Multiset(a), Multiset(b)) => Multiset(Box::new(a.common(b)?)),
             (Map(k1, v1), Map(k2, v2)) => Map(Box::new(k1.common(k2)?), Box::new(v1.common(v2)?)),
             (Row(a), Row(b)) if a.len() == b.len() => {
                 let field = |(a, b): (&Column, &Column)| Some(Column::new(&a.name, a.ty.common(&b.ty)?));
@@ -195,6 +208,7 @@ impl fmt::Display for SqlType {
             SqlType::Decimal(precision, scale) => return write!(f, "DECIMAL({precision}, {scale})"),
             SqlType::Timestamp(precision) => return write!(f, "TIMESTAMP({precision})"),
             SqlType::Array(element) => return write!(f, "ARRAY<{element}>"),
+            SqlType::Multiset(element) => return write!(f, "MULTISET<{element}>"),
             SqlType::Map(key, value) => return write!(f, "MAP<{key}, {value}>"),
             SqlType::Row(fields) => {
                 let field = |field: &Column| format!("`{}` {}", field.name.replace('`', "``"), field.ty);

@@ -3,7 +3,7 @@
 use super::site::Args;
 use crate::data::calendar::{self, DAY};
 use crate::data::text::{parse_text, part_type, quoted, to_text};
-use crate::data::{SqlType, Value, decimal};
+use crate::data::{SqlType, Value, decimal, multiset};
 use crate::expr::node::Operation;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -14,7 +14,8 @@ fn is_allowed(from: &SqlType, to: &SqlType) -> bool {
         (Null, _) | (_, String) => true,
         (String, _) => !to.is_nested() && *to != Null,
         (Timestamp(_), Timestamp(_) | Date | Time) | (Date | Time, Timestamp(_)) => true,
-        (Array(from), Array(to)) => is_allowed(from, to),
+        (Array(from), Array(to)) | (Multiset(from), Multiset(to)) => is_allowed(from, to),
+        (Multiset(element), Map(key, count)) => element == key && count.is_numeric(),
         (Map(k1, v1), Map(k2, v2)) => is_allowed(k1, k2) && is_allowed(v1, v2),
         (Row(from), Row(to)) => from.len() == to.len() && from.iter().zip(to).all(|(a, b)| is_allowed(&a.ty, &b.ty)),
         _ => from == to || [from, to].iter().all(|ty| ty.is_numeric() || **ty == Boolean),
@@ -55,7 +56,8 @@ pub fn cast_value(value: &Value, from: &SqlType, to: &SqlType) -> Result<Value> 
         (Value::Bytes(_), SqlType::Bytes) => Ok(value.clone()),
         (Value::List(parts), _) if to.is_nested() => {
             let part = |(at, part)| cast_value(part, part_type(from, at), part_type(to, at));
-            parts.iter().enumerate().map(part).collect::<Result<_>>().map(Value::List)
+            let parts: Vec<Value> = parts.iter().enumerate().map(part).collect::<Result<_>>()?;
+            if let SqlType::Multiset(_) = to { multiset::from_entries(&parts) } else { Ok(Value::List(parts)) }
         }
         _ => convert(value, from, to).ok_or_else(|| {
             Error::failed(format!("{} is out of the range of {to}", quoted(&to_text(value, from))))

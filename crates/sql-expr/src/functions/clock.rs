@@ -1,8 +1,9 @@
 //! The volatile functions: the clock and random numbers.
 
 use super::library::{Builtin, function};
+use super::random;
 use crate::data::{SqlType, Value};
-use keystead_stream::{Error, Timestamp};
+use keystead_stream::Timestamp;
 use std::cell::Cell;
 
 thread_local! {
@@ -16,13 +17,8 @@ pub fn set(now: Timestamp) {
 }
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
-    function(&["rand"], |site| site.function(&[], 0, SqlType::Double, |_| Ok(Value::Float(rand::random())))),
-    function(&["rand_integer"], |site| {
-        site.function(&[SqlType::Int], 1, SqlType::Int, |a| match a.int(0) {
-            bound @ 1.. => Ok(Value::Int(rand::random_range(0..bound))),
-            _ => Err(Error::failed("the bound of RAND_INTEGER must be positive")),
-        })
-    }),
+    function(&["rand"], random::fraction),
+    function(&["rand_integer"], random::integer),
     function(&["uuid"], |site| {
         site.function(&[], 0, SqlType::String, |_| {
             // The version (4) and the variant have fixed bits.

@@ -3,8 +3,8 @@
 use super::library::{Builtin, function, syntax};
 use super::site::{Args, Bound, Site};
 use super::strings::join;
-use crate::data::SqlType::{Array, BigInt, Boolean, Int, Map, String as Text};
-use crate::data::{Column, SqlType, Value};
+use crate::data::SqlType::{Array, BigInt, Boolean, Int, Map, Multiset, String as Text};
+use crate::data::{Column, SqlType, Value, multiset};
 use crate::expr::node::Operation;
 use keystead_stream::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,12 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     }),
     function(&["cardinality"], |site| match site.types.first() {
         Some(Map(..)) => unary(site, Int, |parts| Ok(Value::Int(parts.len() as i64 / 2))),
+        Some(Multiset(_)) => unary(site, Int, |parts| multiset::count(multiset::counts(parts).map(|(_, n)| n).sum())),
         Some(Array(_)) => unary(site, Int, |values| Ok(Value::Int(values.len() as i64))),
+        _ => Err(site.mismatch()),
+    }),
+    syntax(&["multiset elements"], |site| match site.types.first() {
+        Some(Multiset(element)) => unary(site, array(element), |parts| multiset::elements(parts).map(Value::List)),
         _ => Err(site.mismatch()),
     }),
     function(&["element"], |site| {
@@ -161,6 +166,46 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
         unary(site, array(&entry), |parts| {
             Ok(Value::List(parts.chunks_exact(2).map(|entry| Value::List(entry.to_vec())).collect()))
         })
+    }),
+    // The rows of `UNNEST`, each with its position. The space keeps these two names apart from those of users.
+    syntax(&["with ordinality"], |site| {
+        let (element, is_multiset) = match site.types.first() {
+            Some(Multiset(element)) => (Ok(&**element), true),
+            _ => (element_type(site), false),
+        };
+        let mut fields = match &site.types[..] {
+            [Map(key, value)] => vec![Column::new("KEY", (**key).clone()), Column::new("VALUE", (**value).clone())],
+            _ => match element.clone()? {
+                SqlType::Row(fields) => fields.clone(),
+                other => vec![Column::new("EXPR$0", other.clone())],
+            },
+        };
+        let (width, has_rows) = (fields.len(), matches!(element, Ok(SqlType::Row(_))));
+        fields.push(Column::new("ORDINALITY", Int));
+        site.function(&site.types[..1], 1, array(&SqlType::Row(fields)), move |a| {
+            let repeated = is_multiset.then(|| multiset::elements(a.list(0))).transpose()?;
+            let all = repeated.as_deref().unwrap_or(a.list(0));
+            let numbered = all.chunks(if has_rows { 1 } else { width }).zip(1..).map(|(parts, position)| {
+                let mut row = match parts {
+                    [Value::List(fields)] if has_rows => fields.clone(),
+                    _ => parts.to_vec(),
+                };
+                row.resize(width, Value::Null);
+                row.push(Value::Int(position));
+                Value::List(row)
+            });
+            Ok(Value::List(numbered.collect()))
+        })
+    }),
+    // The value of a scalar subquery, from the count of its rows and one of their values.
+    syntax(&["only row"], |site| {
+        let [_, ty] = &site.types[..] else { return Err(site.mismatch()) };
+        let value = Bound::new(vec![BigInt, ty.clone()], ty.clone(), |a| match a.optional_int(0) {
+            Some(2..) => Err(Error::failed("a subquery that is used as a value has more than one row")
+                .with_remedy("use an aggregate, LIMIT 1, or a narrower condition")),
+            _ => Ok(a.value(1).clone()),
+        });
+        Ok(value.with_nulls())
     }),
     function(&["map_union"], |site| {
         entry_types(site)?;

@@ -1,6 +1,6 @@
 //! Hashes, and encodings of strings, numbers and URLs.
 
-use super::library::{Builtin, function};
+use super::library::{Builtin, function, later};
 use super::site::{Bound, Site, check_length, text};
 use crate::data::SqlType::{BigInt, Bytes, Int, String as Text};
 use crate::data::text::quoted;
@@ -10,6 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use keystead_stream::{Error, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::Digest;
+use std::net::Ipv4Addr;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["hash_code"], |site| {
@@ -44,6 +45,14 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
         site.function(&[Text, Text, Text], 2, Text, |a| {
             let part = url_part(a.text(0), a.text(1), a.optional_text(2));
             Ok(if a.text(1) == "PROTOCOL" { text(part.map(str::to_lowercase)) } else { text(part) })
+        })
+    }),
+    later(&["inet_aton"], |site| {
+        site.function(&[Text], 1, BigInt, |a| Ok(address(a.text(0)).map_or(Value::Null, Value::Int)))
+    }),
+    later(&["inet_ntoa"], |site| {
+        site.function(&[BigInt], 1, Text, |a| {
+            Ok(text(u32::try_from(a.int(0)).ok().map(|bits| Ipv4Addr::from_bits(bits).to_string())))
         })
     }),
     function(&["md5"], |site| digest(site, 1, digest_of::<md5::Md5>)),
@@ -90,17 +99,42 @@ fn url_encode(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string().replace(' ', "+")
 }
 
+/// An IPv4 address as a number. In a short form such as `127.1`, the last part is the last byte.
+fn address(text: &str) -> Option<i64> {
+    let byte = |part: &str| part.parse::<u8>().ok().filter(|_| !part.starts_with('+'));
+    let mut parts = text.split('.');
+    let mut bytes = [0, 0, 0, byte(parts.next_back()?)?];
+    for (at, part) in parts.enumerate() {
+        *bytes[..3].get_mut(at)? = byte(part)?;
+    }
+    Some(u32::from_be_bytes(bytes).into())
+}
+
+/// If the second argument names a form of UTF-16: whether it is little-endian, and whether it marks its byte order.
+fn utf16_form(site: &Site<'_>) -> Option<(bool, bool)> {
+    let name = site.keyword(1).ok()?;
+    matches!(&*name, "UTF-16" | "UTF-16BE" | "UTF-16LE").then(|| (name == "UTF-16LE", name == "UTF-16"))
+}
+
 /// The highest character of the single-byte set that the second argument names; `None` for UTF-8.
 fn highest_character(site: &Site<'_>) -> Result<Option<u8>> {
     match site.keyword(1)?.as_str() {
         "UTF-8" => Ok(None),
         "ISO-8859-1" => Ok(Some(0xFF)),
         "US-ASCII" => Ok(Some(0x7F)),
-        _ => Err(site.refuse("supports the character sets UTF-8, ISO-8859-1 and US-ASCII")),
+        _ => Err(site.refuse("supports the character sets UTF-8, UTF-16, UTF-16BE, UTF-16LE, ISO-8859-1 and US-ASCII")),
     }
 }
 
 fn encode(site: &Site<'_>) -> Result<Bound> {
+    if let Some((is_little, has_mark)) = utf16_form(site) {
+        return site.function(&[Text, Text], 2, Bytes, move |a| {
+            let mark = (has_mark && !a.text(0).is_empty()).then_some(0xFEFF);
+            let units = mark.into_iter().chain(a.text(0).encode_utf16());
+            let bytes: Vec<u8> = units.flat_map(if is_little { u16::to_le_bytes } else { u16::to_be_bytes }).collect();
+            check_length(bytes.len()).map(|()| Value::Bytes(bytes))
+        });
+    }
     let highest = highest_character(site)?;
     site.function(&[Text, Text], 2, Bytes, move |a| {
         let byte = |letter| u8::try_from(letter).ok().filter(|byte| Some(*byte) <= highest).unwrap_or(b'?');
@@ -109,6 +143,18 @@ fn encode(site: &Site<'_>) -> Result<Bound> {
 }
 
 fn decode(site: &Site<'_>) -> Result<Bound> {
+    if let Some((is_little, has_mark)) = utf16_form(site) {
+        return site.function(&[Bytes, Text], 2, Text, move |a| {
+            let (is_little, bytes) = match a.bytes(0) {
+                [0xFF, 0xFE, rest @ ..] if has_mark => (true, rest),
+                [0xFE, 0xFF, rest @ ..] if has_mark => (false, rest),
+                all => (is_little, all),
+            };
+            let read = if is_little { u16::from_le_bytes } else { u16::from_be_bytes };
+            let units: Vec<u16> = bytes.chunks(2).map(|unit| unit.try_into().map_or(0xFFFD, read)).collect();
+            limited(String::from_utf16_lossy(&units))
+        });
+    }
     let highest = highest_character(site)?;
     site.function(&[Bytes, Text], 2, Text, move |a| {
         let letter = |byte: &u8| if Some(*byte) <= highest { char::from(*byte) } else { char::REPLACEMENT_CHARACTER };

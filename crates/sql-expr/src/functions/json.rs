@@ -1,8 +1,8 @@
 //! Functions that read and make JSON text. Numbers keep their digits, and members are ordered by name.
 
-use super::json_path::{Path, elements, members};
+use super::json_path::{elements, members};
 use super::library::{Builtin, function, syntax};
-use super::site::{Args, Bound, Site, check_length, text};
+use super::site::{Args, Bound, check_length, text};
 use crate::data::SqlType::{Boolean, String as Text};
 use crate::data::json::{minified, write_json};
 use crate::data::text::{part_type, quoted, to_text};
@@ -13,14 +13,19 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// Deeper documents count as invalid.
-const MAX_DEPTH: usize = 64;
+const MAX_DEPTH: isize = 64;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
-    function(&["json_exists"], |site| query(site, Boolean, |_, _| Some(Value::Bool(true)))),
-    function(&["json_value"], |site| query(site, Text, scalar)),
-    function(&["json_query"], |site| query(site, Text, nested)),
     syntax(&["is_json"], |site| {
-        site.function(&[Text], 1, Boolean, |a| Ok(Value::Bool(parse(a.text(0)).is_some()))).map(Bound::with_nulls)
+        site.function(&[Text, Text], 1, Boolean, |a| {
+            let kind = parse(a.text(0)).map(|json| match json.get().as_bytes().first() {
+                Some(b'{') => "OBJECT",
+                Some(b'[') => "ARRAY",
+                _ => "SCALAR",
+            });
+            Ok(Value::Bool(kind.is_some_and(|kind| a.optional_text(1).is_none_or(|wanted| wanted == kind))))
+        })
+        .map(Bound::with_nulls)
     }),
     function(&["json"], |site| {
         site.function(&[Text], 1, Text, |a| match parse(a.text(0)).and_then(|json| compact(json, 0)) {
@@ -84,7 +89,7 @@ fn limited(json: String) -> Result<Value> {
     check_length(json.len()).map(|()| Value::Text(json))
 }
 
-fn parse(text: &str) -> Option<&RawValue> {
+pub(super) fn parse(text: &str) -> Option<&RawValue> {
     serde_json::from_str(text).ok()
 }
 
@@ -103,7 +108,7 @@ fn object(members: BTreeMap<String, String>) -> String {
     )
 }
 
-fn compact(json: &RawValue, depth: usize) -> Option<String> {
+pub(super) fn compact(json: &RawValue, depth: isize) -> Option<String> {
     let inner = |json| compact(json, depth + 1).filter(|_| depth < MAX_DEPTH);
     match json.get().as_bytes().first() {
         Some(b'{' | b'[') if depth > MAX_DEPTH => None,
@@ -129,7 +134,7 @@ fn serialize(value: &Value, ty: &SqlType) -> String {
         (Value::List(parts), SqlType::Row(fields)) => {
             object((0..parts.len()).zip(fields).map(|(at, field)| (field.name.clone(), part(parts, at))).collect())
         }
-        (Value::List(parts), SqlType::Map(key, _)) => {
+        (Value::List(parts), SqlType::Map(key, _) | SqlType::Multiset(key)) => {
             object((1..parts.len()).step_by(2).map(|at| (to_text(&parts[at - 1], key), part(parts, at))).collect())
         }
         (Value::List(parts), _) => array((0..parts.len()).map(|at| part(parts, at))),
@@ -139,50 +144,4 @@ fn serialize(value: &Value, ty: &SqlType) -> String {
             String::from_utf8_lossy(&json).into_owned()
         }
     }
-}
-
-fn is_nested(json: &RawValue) -> bool {
-    json.get().starts_with(['{', '['])
-}
-
-/// The result of `JSON_VALUE`.
-fn scalar(found: &[&RawValue], is_many: bool) -> Option<Value> {
-    match found {
-        [json] if !is_many && !is_nested(json) => {
-            Some(Value::Text(serde_json::from_str(json.get()).unwrap_or_else(|_| json.get().to_owned())))
-        }
-        _ => None,
-    }
-}
-
-/// The result of `JSON_QUERY`.
-fn nested(found: &[&RawValue], is_many: bool) -> Option<Value> {
-    match found {
-        [json] if !is_many => compact(json, 0).filter(|_| is_nested(json)).map(Value::Text),
-        _ => found
-            .iter()
-            .map(|json| compact(json, 0))
-            .collect::<Option<Vec<_>>>()
-            .map(|all| Value::Text(array(all.into_iter()))),
-    }
-}
-
-/// After the document and the path come, optionally, the results for nothing found and for an error. `read` gets what
-/// was found, and whether the path can find several values.
-fn query(site: &Site<'_>, result: SqlType, read: fn(&[&RawValue], bool) -> Option<Value>) -> Result<Bound> {
-    let (path, nothing) =
-        (site.prepare(1, Path::new)?, if result == Boolean { Value::Bool(false) } else { Value::Null });
-    let kernel = move |a: Args<'_>| {
-        let (Some(json), Some(source)) = (a.optional_text(0), a.optional_text(1)) else { return Ok(Value::Null) };
-        path.with(source, |path| {
-            let document = parse(json);
-            let is_null = document.is_some_and(|json| json.get() == "null");
-            let (found, is_empty) =
-                (document.filter(|_| !is_null).and_then(|json| path.find(json)), path.is_lax && !is_null);
-            let found = found.filter(|found| path.finds_many() || found.iter().any(|json| json.get() != "null"));
-            let default = || a.values().nth(if is_empty { 2 } else { 3 }).unwrap_or(&nothing).clone();
-            Ok(found.and_then(|found| read(&found, path.finds_many())).unwrap_or_else(default))
-        })
-    };
-    site.function(&[Text, Text, result.clone(), result.clone()], 2, result, kernel).map(Bound::with_nulls)
 }

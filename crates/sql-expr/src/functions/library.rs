@@ -1,7 +1,10 @@
 //! The table of built-in scalar functions. Each is declared once, in the `FUNCTIONS` of the file that implements it.
 
 use super::site::{Bound, Site};
-use super::{arithmetic, clock, collections, encodings, json, logic, math, patterns, strings, temporal, time_text};
+use super::{
+    arithmetic, clock, collections, encodings, json, json_path, logic, math, patterns, printf, strings, temporal,
+    time_text,
+};
 use keystead_stream::Result;
 
 /// Checks a call's arguments and chooses its code. It runs once for each call in a query, not for each row.
@@ -14,19 +17,26 @@ pub(super) struct Builtin {
     pub(super) bind: Bind,
     /// Whether `SHOW FUNCTIONS` lists the names that are words.
     pub(super) is_listed: bool,
+    /// Whether a function of an embedder or worker may have its name, and then takes its place.
+    pub(super) yields: bool,
 }
 
 /// A function that statements call by name.
 pub(super) const fn function(names: &'static [&'static str], bind: Bind) -> Builtin {
-    Builtin { names, bind, is_listed: true }
+    Builtin { names, bind, is_listed: true, yields: false }
 }
 
-/// A function that only stands for syntax, such as `IS NULL`.
+/// A function whose name an earlier release left free for users' functions.
+pub(super) const fn later(names: &'static [&'static str], bind: Bind) -> Builtin {
+    Builtin { names, bind, is_listed: true, yields: true }
+}
+
+/// A function that only stands for syntax, such as `IS NULL`. A space keeps a name apart from those of users.
 pub(super) const fn syntax(names: &'static [&'static str], bind: Bind) -> Builtin {
-    Builtin { names, bind, is_listed: false }
+    Builtin { names, bind, is_listed: false, yields: false }
 }
 
-static LIBRARY: [&[Builtin]; 11] = [
+static LIBRARY: &[&[Builtin]] = &[
     logic::FUNCTIONS,
     arithmetic::FUNCTIONS,
     math::FUNCTIONS,
@@ -36,8 +46,11 @@ static LIBRARY: [&[Builtin]; 11] = [
     temporal::FUNCTIONS,
     time_text::FUNCTIONS,
     clock::FUNCTIONS,
+    super::zones::FUNCTIONS,
     collections::FUNCTIONS,
     json::FUNCTIONS,
+    json_path::query::FUNCTIONS,
+    printf::FUNCTIONS,
 ];
 
 pub(super) fn all() -> impl Iterator<Item = &'static Builtin> {

@@ -1,10 +1,10 @@
 //! Comparisons, boolean operators and conditionals.
 
-use super::library::{Builtin, function, syntax};
+use super::library::{Builtin, function, later, syntax};
 use super::site::{Args, Bound, Site};
-use crate::data::{SqlType, Value, decimal};
+use crate::data::{SqlType, Value, codec, decimal};
 use crate::expr::node::{Comparison, Operation};
-use keystead_stream::Result;
+use keystead_stream::{Error, ErrorKind, Result};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["="], |site| compare(site, Comparison::Equal)),
@@ -51,6 +51,25 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     }),
     function(&["greatest"], |site| pick(site, |a| Ok(a.values().max().cloned().unwrap_or_default()))),
     function(&["least"], |site| pick(site, |a| Ok(a.values().min().cloned().unwrap_or_default()))),
+    later(&["typeof"], |site| {
+        let ty = site.types.first().ok_or_else(|| site.mismatch())?;
+        let name = Value::Text(ty.to_string());
+        site.function(&[ty.clone(), SqlType::Boolean], 1, SqlType::String, move |_| Ok(name.clone()))
+            .map(Bound::with_nulls)
+    }),
+    syntax(&["periods overlap"], overlaps),
+    // Each key is followed by whether it descends, and whether `NULL` comes first.
+    syntax(&["sort key"], |site| {
+        let count = site.count(|count| count.is_multiple_of(3))?;
+        let kernel = move |a: Args<'_>| {
+            let (mut key, is_set) = (Vec::new(), |at| a.flag(at) == Some(true));
+            (0..count)
+                .step_by(3)
+                .for_each(|at| codec::put_sortable(&mut key, a.value(at), is_set(at + 1), is_set(at + 2)));
+            Ok(Value::Bytes(key))
+        };
+        Ok(Bound::new(site.types.clone(), SqlType::Bytes, kernel).with_nulls())
+    }),
 ];
 
 fn junction(site: &Site<'_>, decisive: bool) -> Result<Bound> {
@@ -110,4 +129,25 @@ fn case(site: &Site<'_>, count: usize, first: usize) -> Result<Bound> {
     };
     let parameters = (0..count).map(|at| if is_result(&at) { result.clone() } else { condition.clone() }).collect();
     Ok(Bound { parameters, result, operation })
+}
+
+/// The arguments are the two ends of each period, in any order. Periods that only touch overlap too.
+fn overlaps(site: &Site<'_>) -> Result<Bound> {
+    let is_time = |ty: &SqlType| matches!(ty, SqlType::Date | SqlType::Time | SqlType::Timestamp(_));
+    let ty = site.common(0..4).ok().filter(is_time).ok_or_else(|| {
+        Error::new(ErrorKind::Invalid, "OVERLAPS needs two periods of dates, times or timestamps")
+            .with_remedy("write each as (start, end) or (start, interval)")
+    })?;
+    let kernel = |a: Args<'_>| {
+        let [first, second] = [0, 2].map(|at| match (a.optional_int(at), a.optional_int(at + 1)) {
+            (Some(start), Some(end)) if start <= end => (Some(start), Some(end)),
+            (end, start) => (start, end),
+        });
+        Ok(match [first.0.zip(second.1), second.0.zip(first.1)].map(|pair| pair.map(|(start, end)| start <= end)) {
+            [Some(false), _] | [_, Some(false)] => Value::Bool(false),
+            [Some(true), Some(true)] => Value::Bool(true),
+            _ => Value::Null,
+        })
+    };
+    site.function(&vec![ty; 4], 4, SqlType::Boolean, kernel).map(Bound::with_nulls)
 }

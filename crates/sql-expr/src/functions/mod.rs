@@ -22,6 +22,8 @@ pub mod pairwise;
 mod patterns;
 #[doc(hidden)]
 pub mod postgres;
+mod printf;
+mod random;
 mod search;
 mod site;
 mod strings;
@@ -30,7 +32,8 @@ mod time_text;
 mod to_char;
 #[doc(hidden)]
 pub mod workers;
-mod zones;
+#[doc(hidden)]
+pub mod zones;
 
 pub(crate) use site::{Args, Kernel};
 
@@ -135,6 +138,7 @@ pub struct Functions {
     /// The time of a batch query.
     now: Option<Timestamp>,
     remote: workers::Remote,
+    zone: Option<zones::Zone>,
 }
 
 impl fmt::Debug for Functions {
@@ -156,6 +160,13 @@ pub fn is_clock(name: &str) -> bool {
 #[doc(hidden)]
 pub fn is_infix(name: &str) -> bool {
     matches!(name, "and" | "or") || !name.starts_with(|first: char| first.is_ascii_alphabetic())
+}
+
+/// Whether a function of an embedder or worker may take this name from a built-in one.
+#[doc(hidden)]
+pub fn yields(name: &str) -> bool {
+    aggregates::LATER.contains(&name)
+        || library::all().any(|function| function.yields && function.names.contains(&name))
 }
 
 /// Whether a value has a type, with all its parts.
@@ -211,7 +222,8 @@ impl Functions {
             return refuse("has an invalid name", "use letters, digits and '_', starting with a letter");
         }
         let is_reserved = REWRITTEN.contains(&&*name) || matches!(&*name, "get_field" | "lag" | "row_number");
-        if is_reserved || self.has_scalar(&name) || aggregates::is_built_in(&name) || self.aggregate(&name).is_some() {
+        let is_built_in = is_reserved || self.has_scalar(&name) || aggregates::is_built_in(&name);
+        if is_built_in && !yields(&name) || self.registered.contains_key(&name) {
             return refuse("exists already", "choose another name");
         }
         if !arguments.iter().chain([&result]).all(SqlType::is_valid) {
@@ -228,11 +240,18 @@ impl Functions {
         let others = REWRITTEN.into_iter().chain(["count", "lag", "max", "min", "row_number"]);
         let mut names: Vec<String> = scalars.chain(others).map(str::to_owned).collect();
         names.extend(aggregates::DECLARED.map(|(name, _)| name.to_owned()));
+        names.extend(aggregates::LATER.map(str::to_owned));
         names.extend(self.registered.keys().cloned());
         names.extend(self.declared().keys().filter_map(|key| key.rsplit(':').next()).map(str::to_owned));
         names.sort();
         names.dedup();
         names
+    }
+
+    /// Whether an embedder or a worker has a function of this name.
+    #[doc(hidden)]
+    pub fn is_users(&self, name: &str) -> bool {
+        self.registered.contains_key(name) || self.declared().contains_key(name)
     }
 
     /// An embedder's aggregate function.
@@ -265,10 +284,12 @@ impl Functions {
     pub fn scalar_names(&self) -> impl Iterator<Item = &str> {
         let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
         let declared = self.declared().iter().filter(|(_, it)| it.kind != workers::FunctionKind::Aggregate);
+        let built_in =
+            library::all().flat_map(move |it| it.names.iter().filter(move |name| !(it.yields && self.is_users(name))));
         registered
             .map(|(name, _)| name.as_str())
             .chain(declared.map(|(name, _)| name.as_str()))
-            .chain(library::all().flat_map(|function| function.names).map(|name| -> &str { name }))
+            .chain(built_in.map(|name| -> &str { name }))
             .chain(["cast", "try_cast"])
     }
 

@@ -1,9 +1,13 @@
 //! The aggregate functions as DataFusion sees them: their types for planning, and their execution in batch queries.
 
+mod arguments;
 #[cfg(test)]
 mod tests;
 
-use crate::data::SqlType;
+pub(crate) use arguments::Arguments;
+
+use crate::data::arrow::to_scalar;
+use crate::data::{SqlType, Value};
 use crate::expr::Expr;
 use crate::functions::{AggregateFunction, Functions};
 use crate::plan::Aggregate;
@@ -14,7 +18,8 @@ use datafusion::common::{DataFusionError, Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
-use keystead_sql_exec::aggregates::{DECLARED, Function, Groups, result_type};
+use keystead_sql_exec::aggregates::{DECLARED, Function, Groups, LATER, result_type};
+use keystead_sql_exec::data::instants;
 use keystead_sql_exec::functions::workers::{self, FunctionKind};
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -22,17 +27,23 @@ use std::sync::Arc;
 
 /// The built-in functions that replace or add to DataFusion's own.
 pub(crate) fn declarations() -> Vec<Arc<AggregateUDF>> {
-    let declare = |(name, aliases): (&str, &[&str])| {
-        Some(Arc::new(AggregateUDF::new_from_impl(Declared {
-            name: name.to_owned(),
-            aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
-            signature: Signature::user_defined(Volatility::Immutable),
-            function: Function::built_in(name)?,
-            types: None,
-            of_worker: None,
-        })))
-    };
-    DECLARED.into_iter().filter_map(declare).collect()
+    DECLARED.into_iter().filter_map(|(name, aliases)| built_in(name, aliases)).collect()
+}
+
+/// The built-in functions that a user's function can replace, unless one does.
+pub(crate) fn later(functions: &Functions) -> impl Iterator<Item = Arc<AggregateUDF>> {
+    LATER.into_iter().filter(|name| !functions.is_users(name)).filter_map(|name| built_in(name, &[]))
+}
+
+fn built_in(name: &str, aliases: &[&str]) -> Option<Arc<AggregateUDF>> {
+    Some(Arc::new(AggregateUDF::new_from_impl(Declared {
+        name: name.to_owned(),
+        aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
+        signature: Signature::user_defined(Volatility::Immutable),
+        function: Function::built_in(name)?,
+        types: None,
+        of_worker: None,
+    })))
 }
 
 /// An embedder's function.
@@ -127,7 +138,9 @@ impl Declared {
             filter: None,
             ty: SqlType::from_arrow(args.return_type()).map_err(planning)?,
         };
-        Groups::new(self.function.clone(), &aggregate, &input).map(Batch).map_err(planning)
+        Groups::new(self.function.clone(), &aggregate, &input)
+            .map(|groups| Batch(groups, args.return_type().clone()))
+            .map_err(planning)
     }
 }
 
@@ -145,10 +158,13 @@ impl AggregateUDFImpl for Declared {
     }
 
     fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
-        let given = sql_types(given)?;
+        let (marked, mut given) = (given, sql_types(given)?);
         let Some((declared, _)) = &self.types else {
             result_type(&self.name, &given).map_err(planning)?;
-            return Ok(given.iter().map(SqlType::to_arrow).collect());
+            if let (Function::Percentile, [value, percentage, ..]) = (&self.function, &mut given[..]) {
+                (*value, *percentage) = (SqlType::Double, arguments::percentage_type(percentage));
+            }
+            return Ok(given.iter().zip(marked).map(|(ty, marked)| instants::like(&ty.to_arrow(), marked)).collect());
         };
         if let Some(function) = &self.of_worker {
             let arguments = (0..given.len()).map(Expr::Column).collect();
@@ -164,7 +180,24 @@ impl AggregateUDFImpl for Declared {
     fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
         match &self.types {
             Some((_, result)) => Ok(result.to_arrow()),
-            None => Ok(result_type(&self.name, &sql_types(arguments)?).map_err(planning)?.to_arrow()),
+            None => {
+                let ty = result_type(&self.name, &sql_types(arguments)?).map_err(planning)?;
+                Ok(instants::marked(&ty.to_arrow(), &mut arguments.iter().flat_map(instants::marks)))
+            }
+        }
+    }
+
+    fn default_value(&self, ty: &DataType) -> Result<ScalarValue> {
+        match if let Function::Sorted(function) = &self.function { function } else { &self.function } {
+            Function::JsonArray => Ok("[]".into()),
+            Function::JsonObject => Ok("{}".into()),
+            Function::Collect => {
+                let empty = SqlType::from_arrow(ty)
+                    .and_then(|ty| to_scalar(&Value::List(Vec::new()), &ty))
+                    .map_err(planning)?;
+                ScalarValue::try_from_array(&instants::relabel(empty.to_array()?, ty).map_err(planning)?, 0)
+            }
+            _ => ScalarValue::try_from(ty),
         }
     }
 
@@ -196,9 +229,9 @@ impl AggregateUDFImpl for Declared {
     }
 }
 
-/// A call in a batch query. Without `GROUP BY` it has one group.
+/// A call in a batch query, and its type. Without `GROUP BY` it has one group.
 #[derive(Debug)]
-struct Batch(Groups);
+struct Batch(Groups, DataType);
 
 impl Batch {
     fn take(&mut self, emit_to: EmitTo) -> Groups {
@@ -231,7 +264,8 @@ impl datafusion::logical_expr::Accumulator for Batch {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        ScalarValue::try_from_array(&self.0.results().map_err(execution)?, 0)
+        let results = self.0.results().and_then(|results| instants::relabel(results, &self.1));
+        ScalarValue::try_from_array(&results.map_err(execution)?, 0)
     }
 
     fn size(&self) -> usize {
@@ -265,7 +299,7 @@ impl GroupsAccumulator for Batch {
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        self.take(emit_to).results().map_err(execution)
+        self.take(emit_to).results().and_then(|results| instants::relabel(results, &self.1)).map_err(execution)
     }
 
     fn size(&self) -> usize {

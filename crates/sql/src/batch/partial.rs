@@ -5,6 +5,7 @@
 use super::table::{GridTable, Partial, can_send};
 use crate::data::{Column, SqlType};
 use crate::expr::{Expr, from_datafusion};
+use crate::functions::zoned;
 use crate::session::Error;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, TableReference};
@@ -96,7 +97,7 @@ impl Split {
             SqlType::Decimal(_, scale) => Some(SqlType::Decimal(38, scale)),
             _ => ty.is_integer().then_some(SqlType::Decimal(38, 0)),
         };
-        let is_scalar = !matches!(ty, SqlType::Null | SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
+        let is_scalar = ty != SqlType::Null && !ty.is_nested();
         let (arguments, finish) = match name {
             "min" if is_scalar && ty == result => return Some(self.add(Fold::Min, argument, ty)),
             "max" if is_scalar && ty == result => return Some(self.add(Fold::Max, argument, ty)),
@@ -144,7 +145,10 @@ fn split(aggregate: &Aggregate) -> Option<Result<LogicalPlan>> {
     let mut table = input.table;
     table.partial = Some(Arc::new(partial));
     let named = outputs.into_iter().zip(aggregate.schema.iter());
-    let outputs = named.map(|(expr, (qualifier, field))| expr.alias_qualified(qualifier.cloned(), field.name()));
+    let functions = table.functions.clone();
+    let outputs = named.map(|(expr, (qualifier, field))| {
+        zoned::mark(expr, field.data_type(), &functions).alias_qualified(qualifier.cloned(), field.name())
+    });
     let scan = LogicalPlanBuilder::scan(input.name, provider_as_source(Arc::new(table)), None);
     Some(scan.and_then(|scan| scan.aggregate(keys, merges)?.project(outputs)?.build()))
 }

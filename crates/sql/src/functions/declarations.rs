@@ -5,6 +5,7 @@ use crate::data::{Column, SqlType};
 use crate::planner::IMPLICIT;
 use crate::syntax::{invalid, parse_type, refuse};
 pub use keystead_sql_exec::functions::workers::{FunctionKind, Signature};
+use keystead_sql_exec::functions::yields;
 use keystead_stream::Result;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -44,7 +45,8 @@ pub fn check_name(name: &str, kind: FunctionKind, functions: &Functions) -> Resu
         ["tumble", "hop", "session"].contains(&window) && ["start", "end", "rowtime", "proctime"].contains(&property)
     });
     let is_syntax = is_of_window || SYNTAX.split(' ').any(|word| word.eq_ignore_ascii_case(name));
-    if is_syntax || INHERITED.contains(&key) || functions.names().contains(&key) {
+    let is_free = yields(&key) && !functions.is_users(&key);
+    if is_syntax || !is_free && (INHERITED.contains(&key) || functions.names().contains(&key)) {
         return Err(refuse(
             format!("`{name}` is built into SQL"),
             "give the function another SQL name (in Python, name=)",

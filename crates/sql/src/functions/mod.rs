@@ -10,6 +10,7 @@ mod membership;
 mod planner;
 mod postgres;
 pub(crate) mod udf;
+pub(crate) mod zoned;
 
 pub(crate) use interruptible::Interruptible;
 pub use keystead_sql_exec::functions::{AggregateFunction, Functions};
@@ -18,6 +19,7 @@ pub(crate) use membership::Membership;
 use crate::aggregates;
 use datafusion::execution::{SessionStateBuilder, SessionStateDefaults};
 use datafusion::logical_expr::registry::{ExtensionTypeRegistry, MemoryExtensionTypeRegistry};
+use datafusion::optimizer::analyzer::function_rewrite::ApplyFunctionRewrites;
 use std::sync::Arc;
 
 /// A session with DataFusion's defaults, except for its file formats. Files are read by our connectors, and the linker
@@ -44,12 +46,18 @@ pub(crate) fn install(functions: &Functions, mut builder: SessionStateBuilder) -
     builder.scalar_functions().get_or_insert_default().extend(scalars);
     let declared = builder.aggregate_functions().get_or_insert_default();
     declared.extend(aggregates::declarations());
+    declared.extend(aggregates::later(functions));
     for (name, arguments, result, function) in functions.aggregates() {
         declared.push(aggregates::declare(name, arguments, result.clone(), function.clone()));
     }
     declared.extend(aggregates::of_workers(functions));
     let typing = Arc::new(planner::Typing(functions.clone()));
     builder.expr_planners().get_or_insert_default().insert(0, typing.clone());
+    builder.expr_planners().get_or_insert_default().insert(1, Arc::new(aggregates::Arguments(functions.clone())));
     builder.analyzer().get_or_insert_default().add_function_rewrite(typing);
+    if functions.zone().is_some() {
+        let conversions = ApplyFunctionRewrites::new(vec![Arc::new(zoned::Conversions(functions.clone()))]);
+        builder.analyzer().get_or_insert_default().rules.push(Arc::new(conversions));
+    }
     builder
 }

@@ -51,6 +51,10 @@ impl ExprPlanner for Typing {
             BinaryOperator::Custom(name) if name == BEFORE_CAST => {
                 return self.before_cast(raw, schema).map(PlannerResult::Planned);
             }
+            BinaryOperator::Overlaps => {
+                let ends = [self.period(raw.left, schema)?, self.period(raw.right, schema)?].concat();
+                return Ok(PlannerResult::Planned(udf::new("periods overlap", &self.0).call(ends)));
+            }
             BinaryOperator::Custom(_) => return super::Membership.plan_binary_op(raw, schema),
             BinaryOperator::Plus | BinaryOperator::Minus | BinaryOperator::Multiply if has_parameter => {
                 return Ok(self.with_parameter(raw, schema));
@@ -84,6 +88,23 @@ impl ExprPlanner for Typing {
 }
 
 impl Typing {
+    /// The two ends of an operand of `OVERLAPS`.
+    fn period(&self, operand: Expr, schema: &DFSchema) -> Result<[Expr; 2]> {
+        let fields = match operand {
+            Expr::ScalarFunction(call) if call.name() == "row" => call.args,
+            _ => Vec::new(),
+        };
+        let [start, end] = <[Expr; 2]>::try_from(fields).map_err(|_| {
+            DataFusionError::Plan("OVERLAPS needs (start, end) or (start, interval) on each side".to_owned())
+        })?;
+        Ok(match end.get_type(schema) {
+            Ok(DataType::Duration(_) | DataType::Interval(_)) => {
+                [start.clone(), udf::new("+", &self.0).call(vec![start, end])]
+            }
+            _ => [start, end],
+        })
+    }
+
     /// Postgres rounds to an integer, writes a boolean in lower case, and has decimals of any scale.
     fn before_cast(&self, RawBinaryExpr { left, right, .. }: RawBinaryExpr, schema: &DFSchema) -> Result<Expr> {
         let target = right.as_literal().and_then(ScalarValue::try_as_str).flatten().unwrap_or_default();
@@ -128,7 +149,8 @@ impl Typing {
     fn compare(&self, left: &Expr, operator: Operator, right: &Expr, schema: &DFSchema) -> Option<Expr> {
         let name = operator_name(operator)
             .filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)?;
-        if [left, right].iter().all(|operand| matches!(operand.get_type(schema), Ok(DataType::Map(..)))) {
+        let is_map = |ty: DataType| matches!(SqlType::from_arrow(&ty), Ok(SqlType::Map(..)));
+        if [left, right].iter().all(|operand| operand.get_type(schema).is_ok_and(is_map)) {
             // The order of a map's entries must not count, and this function sorts them.
             let [first, second] = [left, right].map(|map| udf::new("map_union", &self.0).call(vec![map.clone()]));
             return Some(match self.retype(name, &[left, right], schema) {
@@ -137,12 +159,13 @@ impl Typing {
             });
         }
         let (parameters, types) = self.retype(name, &[left, right], schema)?;
-        let ([ty, other], [left_type, right_type]) = (&parameters[..], &types[..]) else { return None };
+        let [ty, other] = &parameters[..] else { return None };
         if ty != other || ty.is_nested() || (ty.is_float() && operator != Operator::Eq) {
             return Some(udf::new(name, &self.0).call(vec![left.clone(), right.clone()]));
         }
-        let cast = |operand: &Expr, from| cast_to(operand.clone(), from, ty, &self.0);
-        Some(binary_expr(cast(left, left_type), operator, cast(right, right_type)))
+        let mut cast =
+            udf::cast_all(name, (vec![left.clone(), right.clone()], &types), &parameters, &self.0).into_iter();
+        Some(binary_expr(cast.next()?, operator, cast.next()?))
     }
 
     fn replacement(&self, expr: &Expr, schema: &DFSchema) -> Option<Expr> {

@@ -12,16 +12,26 @@ use datafusion::logical_expr::{
     Case, ColumnarValue, Expr as DfExpr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility, lit,
 };
+use keystead_sql_exec::data::instants;
+use keystead_sql_exec::functions::zones::{Zone, typing};
 use keystead_sql_exec::functions::{Functions, cast, clock, is_clock, is_infix, is_volatile};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-#[derive(Debug)]
 struct Udf {
     name: String,
     signature: Signature,
     functions: Functions,
+    /// For one call with a constant seed: its evaluator, whose sequence goes on from batch to batch.
+    kept: Option<OnceLock<RowEvaluator>>,
+}
+
+impl fmt::Debug for Udf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
 }
 
 impl PartialEq for Udf {
@@ -38,12 +48,14 @@ impl Hash for Udf {
     }
 }
 
-pub(super) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
+pub(crate) fn new(name: &str, functions: &Functions) -> Arc<ScalarUDF> {
     // The optimizer must neither call a worker nor copy a call.
     let is_of_worker = functions.declared().contains_key(name);
     let varies = is_of_worker || is_volatile(name) && !(is_clock(name) && functions.has_fixed_clock());
     let signature = Signature::user_defined(if varies { Volatility::Volatile } else { Volatility::Immutable });
-    crate::budget::metered_own(Udf { name: name.to_owned(), signature, functions: functions.clone() }.into())
+    crate::budget::metered_own(
+        Udf { name: name.to_owned(), signature, functions: functions.clone(), kept: None }.into(),
+    )
 }
 
 /// Whether it is ours. An alias such as `list_remove` leads to DataFusion's function of the same name.
@@ -92,6 +104,36 @@ pub(crate) fn stored(name: &str, mut arguments: Vec<Expr>, input: &[SqlType], fu
     }
 }
 
+/// As [`stored`], for arguments whose types may have instants. Also returns the type of the result.
+pub(crate) fn typed(
+    name: &str,
+    arguments: (Vec<Expr>, &[DataType]),
+    input: &[SqlType],
+    functions: &Functions,
+) -> Result<(Expr, DataType)> {
+    typing::call(name, arguments, input, functions, &|name, arguments| stored(name, arguments, input, functions))
+}
+
+/// The zone that a session's functions were installed with.
+pub(crate) fn zone_of(state: &datafusion::execution::SessionState) -> Option<Zone> {
+    crate::budget::unwrapped(state.scalar_functions().get("cast")?).inner().downcast_ref::<Udf>()?.functions.zone()
+}
+
+/// Casts the arguments of a call to its parameters.
+pub(super) fn cast_all(
+    name: &str,
+    (arguments, types): (Vec<DfExpr>, &[DataType]),
+    parameters: &[SqlType],
+    functions: &Functions,
+) -> Vec<DfExpr> {
+    let targets = functions.zone().map(|_| typing::targets(name, parameters, types)).unwrap_or_default();
+    let cast = |(at, argument): (usize, DfExpr)| match targets.get(at).filter(|to| instants::has_any(to)) {
+        None => cast_to(argument, &types[at], &parameters[at], functions),
+        to => super::zoned::convert(argument, &types[at], to, functions),
+    };
+    arguments.into_iter().enumerate().map(cast).collect()
+}
+
 /// Casts with our rules, unless it has the type.
 pub(crate) fn cast_to(expr: DfExpr, from: &DataType, to: &SqlType, functions: &Functions) -> DfExpr {
     match *from == to.to_arrow() {
@@ -134,9 +176,9 @@ impl Udf {
             ColumnarValue::Scalar(scalar) => Some(scalar),
             ColumnarValue::Array(_) => None,
         });
-        let types = call.arg_fields.iter().map(|field| field.data_type());
-        let (arguments, input) = stand_ins(types.zip(constants))?;
-        let expr = stored(&self.name, arguments, &input, &self.functions)?;
+        let types = Vec::from_iter(call.arg_fields.iter().map(|field| field.data_type().clone()));
+        let (arguments, input) = stand_ins(types.iter().zip(constants))?;
+        let (expr, _) = typed(&self.name, (arguments, &types), &input, &self.functions)?;
         let expr = expr.cast(&input, &SqlType::from_arrow(call.return_type())?)?;
         // Constants are not read from their columns.
         let columns = call.args.iter().map(|argument| match argument {
@@ -148,10 +190,11 @@ impl Udf {
             clock::set(Timestamp(chrono::Utc::now().timestamp_millis()));
         }
         let evaluator = RowEvaluator::new(&expr, &input, &self.functions)?;
+        let evaluator = self.kept.as_ref().map_or(&evaluator, |kept| kept.get_or_init(|| evaluator.clone()));
         // The evaluator has its own copy of each constant, and the budget counts one.
         drop(expr);
         let array = evaluator.eval_batch(&columns, &BooleanBuffer::new_set(call.number_rows))?;
-        Ok(ColumnarValue::Array(convert(&array, call.return_type())?))
+        Ok(ColumnarValue::Array(convert(&instants::relabel(array, call.return_type())?, call.return_type())?))
     }
 
     /// The call as DataFusion's `CASE`, which unlike a function evaluates only the branch that a row takes.
@@ -160,8 +203,8 @@ impl Udf {
         let (stand_ins, input) =
             stand_ins(types.iter().zip(arguments.iter().map(DfExpr::as_literal))).map_err(plan_error)?;
         let parameters = self.functions.parameters(&self.name, &stand_ins, &input).map_err(plan_error)?;
-        let typed = arguments.into_iter().zip(&types).zip(&parameters);
-        let mut parts = typed.map(|((argument, from), to)| Box::new(cast_to(argument, from, to, &self.functions)));
+        let mut parts =
+            cast_all(&self.name, (arguments, &types), &parameters, &self.functions).into_iter().map(Box::new);
         let (default, operand) = (parts.next_back(), if self.name == "simple_case" { parts.next() } else { None });
         let branches = match self.name.as_str() {
             "coalesce" | "ifnull" => parts.map(|value| (Box::new(DfExpr::IsNotNull(value.clone())), value)).collect(),
@@ -197,10 +240,11 @@ impl ScalarUDFImpl for Udf {
     }
 
     fn return_field_from_args(&self, call: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
-        let types = call.arg_fields.iter().map(|field| field.data_type());
-        let (arguments, input) = stand_ins(types.zip(call.scalar_arguments.iter().copied())).map_err(plan_error)?;
-        let expr = stored(&self.name, arguments, &input, &self.functions).map_err(plan_error)?;
-        Ok(Arc::new(Field::new(&self.name, expr.ty(&input).to_arrow(), true)))
+        let types = Vec::from_iter(call.arg_fields.iter().map(|field| field.data_type().clone()));
+        let (arguments, input) =
+            stand_ins(types.iter().zip(call.scalar_arguments.iter().copied())).map_err(plan_error)?;
+        let (_, ty) = typed(&self.name, (arguments, &types), &input, &self.functions).map_err(plan_error)?;
+        Ok(Arc::new(Field::new(&self.name, ty, true)))
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
@@ -215,6 +259,17 @@ impl ScalarUDFImpl for Udf {
     }
 
     fn simplify(&self, arguments: Vec<DfExpr>, context: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
+        if self.kept.is_none()
+            && matches!(
+                (&*self.name, &arguments[..]),
+                ("rand", [DfExpr::Literal(..)]) | ("rand_integer", [DfExpr::Literal(..), _])
+            )
+        {
+            let (name, signature, functions) = (self.name.clone(), self.signature.clone(), self.functions.clone());
+            let own =
+                crate::budget::metered_own(Udf { name, signature, functions, kept: Some(OnceLock::new()) }.into());
+            return Ok(ExprSimplifyResult::Simplified(own.call(arguments)));
+        }
         let is_plain = |argument: &DfExpr| matches!(argument, DfExpr::Column(_) | DfExpr::Literal(..));
         if !self.short_circuits() || arguments.iter().skip(1).all(is_plain) {
             return Ok(ExprSimplifyResult::Original(arguments));

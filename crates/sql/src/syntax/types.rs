@@ -11,15 +11,16 @@ use std::ops::RangeInclusive;
 const NAMES: &str = "BOOLEAN TINYINT SMALLINT INT INTEGER BIGINT FLOAT DOUBLE DECIMAL NUMERIC STRING VARCHAR CHAR \
                      BYTES VARBINARY BINARY DATE TIME TIMESTAMP TIMESTAMP_LTZ ARRAY MAP ROW";
 
-/// Reads a type, and whether it may be `NULL`.
-pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(SqlType, bool)> {
-    Types { cursor, closed: false }.nullable(0)
+/// Reads a type, whether it may be `NULL`, and the mask of its instants.
+pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(SqlType, bool, String)> {
+    let mut types = Types { cursor, closed: false, mask: String::new() };
+    types.nullable(0).map(|(ty, nullable)| (ty, nullable, types.mask))
 }
 
 pub(crate) fn parse_type(text: &str) -> Result<SqlType> {
     let lexemes = super::lexer::lex(text, Location::new(1, 1))?;
     let mut cursor = Cursor::new(text, &lexemes);
-    let (ty, _) = parse(&mut cursor)?;
+    let (ty, ..) = parse(&mut cursor)?;
     cursor.expect_end().map(|()| ty)
 }
 
@@ -27,6 +28,7 @@ struct Types<'c, 'a> {
     cursor: &'c mut Cursor<'a>,
     /// Whether half of a `>>` is left over.
     closed: bool,
+    mask: String,
 }
 
 impl Types<'_, '_> {
@@ -36,17 +38,20 @@ impl Types<'_, '_> {
             if self.closed {
                 return Ok((ty, true));
             }
+            let mut collection: fn(_) -> _ = SqlType::Array;
             if self.cursor.eat_token(&Token::LBracket) {
                 self.cursor.expect_token(&Token::RBracket)?;
             } else {
                 let nullable = self.cursor.eat("NULL") || !self.cursor.eat("NOT NULL");
-                if !self.cursor.eat("ARRAY") {
+                if self.cursor.eat("MULTISET") {
+                    collection = SqlType::Multiset;
+                } else if !self.cursor.eat("ARRAY") {
                     return Ok((ty, nullable));
                 }
             }
             depth += 1;
             self.check(depth)?;
-            ty = SqlType::Array(Box::new(ty));
+            ty = collection(Box::new(ty));
         }
     }
 
@@ -90,16 +95,17 @@ impl Types<'_, '_> {
             "VARBINARY" | "BINARY" => self.size("length", 1..=u32::MAX).map(|_| SqlType::Bytes)?,
             "DATE" => SqlType::Date,
             "TIME" => self.fraction().map(|_| SqlType::Time)?,
-            "TIMESTAMP" | "TIMESTAMP_LTZ" | "TIMESTAMPTZ" => {
-                let digits = self.fraction()?;
-                self.cursor.eat("WITH TIME ZONE");
+            word @ ("TIMESTAMP" | "TIMESTAMP_LTZ" | "TIMESTAMPTZ") => {
+                let (digits, has_local_zone) = self.fraction()?;
+                let is_instant = self.cursor.eat("WITH TIME ZONE") || has_local_zone || word != "TIMESTAMP";
+                self.mask.push(if is_instant { '1' } else { '0' });
                 SqlType::Timestamp(digits)
             }
-            "ARRAY" => {
+            kind @ ("ARRAY" | "MULTISET") => {
                 self.cursor.expect_token(&Token::Lt)?;
                 let element = self.nullable(depth + 1)?.0;
                 self.close()?;
-                SqlType::Array(Box::new(element))
+                if kind == "ARRAY" { SqlType::Array(Box::new(element)) } else { SqlType::Multiset(Box::new(element)) }
             }
             "MAP" => {
                 self.cursor.expect_token(&Token::Lt)?;
@@ -110,7 +116,7 @@ impl Types<'_, '_> {
                 SqlType::Map(Box::new(key), Box::new(value))
             }
             "ROW" => self.row(depth)?,
-            other @ ("MULTISET" | "RAW" | "INTERVAL" | "VARIANT") => {
+            other @ ("RAW" | "INTERVAL" | "VARIANT" | "BITMAP") => {
                 return Err(invalid(format!("columns of type {other} are not supported")).at(name.location()));
             }
             other @ ("JSON" | "JSONB" | "UUID") => {
@@ -161,11 +167,10 @@ impl Types<'_, '_> {
         Ok(SqlType::Decimal(precision as u8, scale as i8))
     }
 
-    /// The fractional digits of a time. Values hold microseconds.
-    fn fraction(&mut self) -> Result<u8> {
+    /// The fractional digits of a time, and whether it has the local zone. Values hold microseconds.
+    fn fraction(&mut self) -> Result<(u8, bool)> {
         let digits = self.size("precision", 0..=9)?.map_or(6, |digits| digits.min(6));
-        let _ = self.cursor.eat("WITHOUT TIME ZONE") || self.cursor.eat("WITH LOCAL TIME ZONE");
-        Ok(digits as u8)
+        Ok((digits as u8, !self.cursor.eat("WITHOUT TIME ZONE") && self.cursor.eat("WITH LOCAL TIME ZONE")))
     }
 
     fn size(&mut self, what: &str, range: RangeInclusive<u32>) -> Result<Option<u32>> {

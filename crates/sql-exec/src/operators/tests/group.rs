@@ -125,3 +125,51 @@ fn a_sweep_over_many_keys_continues_in_later_steps() {
     (5_001..5_004).for_each(|now| set_time(&mut bench, now));
     assert_eq!(stored_rows(&mut bench), 0);
 }
+
+#[test]
+fn percentiles_follow_inserts_and_retractions() {
+    let shares = [0.5, 0.0, 1.0, 0.875];
+    let all = Aggregate { arguments: vec![1, 2, 3], ..call("percentile") };
+    let case = Case { width: 4, ..group(vec![all.clone(), Aggregate { distinct: true, ..all }]) }.updating();
+    let expected = |table: &[(i32, i64)]| {
+        let copies = table.iter().flat_map(|(value, frequency)| (0..*frequency).map(|_| f64::from(*value)));
+        let values: Vec<f64> = copies.collect();
+        let at = |share: f64| {
+            let position = share * (values.len() - 1) as f64;
+            let (low, high) = (values[position as usize], values[position.ceil() as usize]);
+            Value::Float(low + (high - low) * position.fract())
+        };
+        if values.is_empty() { Value::Null } else { Value::List(shares.map(at).to_vec()) }
+    };
+    for (mode, spread) in MODES.into_iter().flat_map(|mode| [(mode, 3), (mode, 200)]) {
+        let (mut bench, mut rng, mut table, mut changes) =
+            (case.start(mode), StdRng::seed_from_u64(51), Vec::new(), Vec::new());
+        for step in 0.. {
+            let (kind, (value, frequency)) = if step < 150 && (table.len() < 2 || rng.random_ratio(5, 6)) {
+                table.push((rng.random_range(-spread..spread), rng.random_range(-1..5)));
+                (Kind::Insert, table[table.len() - 1])
+            } else {
+                (Kind::Delete, table.swap_remove(rng.random_range(0..table.len())))
+            };
+            let argument = Value::List(shares.map(Value::Float).to_vec());
+            bench
+                .send(0, kind, 0, vec![Value::Int(0), Value::Float(value.into()), argument, Value::Int(frequency)])
+                .unwrap();
+            if table.is_empty() {
+                break;
+            }
+            if rng.random_ratio(1, 5) {
+                changes.extend(bench.take().unwrap());
+                table.sort_unstable();
+                let mut distinct = table.clone();
+                distinct.dedup();
+                assert_eq!(
+                    apply(changes.clone()),
+                    [[Value::Int(0), expected(&table), expected(&distinct)]],
+                    "{mode:?}"
+                );
+            }
+        }
+        assert_eq!(stored_rows(&mut bench), 0);
+    }
+}

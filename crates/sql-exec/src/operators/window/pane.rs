@@ -220,7 +220,10 @@ impl Fold {
             }
             for bit in bits(fresh) {
                 let at = *set.members.get(bit).ok_or_else(damaged)?;
-                calls.list[at].update(&mut self.states[at], &tally.values, &columns[..tally.values.len()], true)?;
+                let rows = if set.purpose == Purpose::Ranked { tally.counts[bit] } else { 1 };
+                for _ in 0..rows {
+                    calls.list[at].update(&mut self.states[at], &tally.values, &columns[..tally.values.len()], true)?;
+                }
             }
         }
         self.done += 1;
@@ -259,7 +262,9 @@ impl KeyState for Panes {
     }
 
     fn bytes(&self) -> usize {
-        let folded = self.sets.folded.as_ref().map_or(0, |fold| fold.seen.capacity() * size_of::<(Key, u64)>());
+        let folded = self.sets.folded.as_ref().map_or(0, |fold| {
+            fold.seen.capacity() * size_of::<(Key, u64)>() + fold.states.iter().map(State::bag_bytes).sum::<usize>()
+        });
         self.panes.bytes() + folded + self.sets.open.values().map(Sorted::bytes).sum::<usize>()
     }
 }

@@ -1,7 +1,7 @@
 //! The connector `datagen`. Each value follows from its column and its row's number, so a replay repeats it.
 
 use super::{Connector, names};
-use crate::data::{Column, SqlType, Value};
+use crate::data::{Column, SqlType, Value, multiset};
 use crate::tables::formats::columns::Columns;
 use crate::tables::formats::scalar;
 use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source};
@@ -73,7 +73,7 @@ impl Generator {
                 let most = length(100)?;
                 Rule::Text(if table.flag(&name("var-len"))? == Some(true) { most.min(1) } else { most }, most)
             }
-            SqlType::Array(element) => {
+            SqlType::Array(element) | SqlType::Multiset(element) => {
                 allow(&["length"]);
                 Rule::List(length(3)?, vec![Generator::new(table, &format!("{path}.element"), element, known)?])
             }
@@ -191,6 +191,15 @@ impl Generator {
                         Value::Text(bytes.map(|byte| char::from(b"0123456789abcdef"[usize::from(byte & 15)])).collect())
                     }
                 }
+            }
+            (Rule::List(count, parts), SqlType::Multiset(_)) => {
+                let mut entries = Vec::new();
+                for _ in 0..*count {
+                    let element = parts[0].value(row, time, random)?;
+                    let times = Value::Int((!element.is_null()).into());
+                    entries.extend([element, times]);
+                }
+                multiset::from_entries(&entries)?
             }
             (Rule::List(count, parts), ty) => {
                 let mut values = Vec::new();

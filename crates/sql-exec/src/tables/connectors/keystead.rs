@@ -35,7 +35,7 @@ impl MapFormat {
     pub fn new(table: &Table) -> Result<MapFormat> {
         let (columns, key) = (table.physical().to_vec(), table.primary_key.clone());
         let single = if let [at] = key[..] { Some(&columns[at].ty) } else { None };
-        let is_scalar = |ty: &SqlType| !matches!(ty, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
+        let is_scalar = |ty: &SqlType| !ty.is_nested();
         let key_format = match (table.choice("key.format", &["utf8", "i64", "u64", "bytes", "json"])?, single) {
             _ if key.is_empty() => KeyFormat::Utf8,
             (None, Some(SqlType::String)) => KeyFormat::Utf8,

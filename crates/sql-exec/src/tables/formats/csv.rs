@@ -85,7 +85,7 @@ impl Dialect {
 
 /// A cell holds a scalar, or an array or row of scalars.
 fn fits(ty: &SqlType) -> bool {
-    let is_scalar = |ty: &SqlType| !matches!(ty, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_));
+    let is_scalar = |ty: &SqlType| !ty.is_nested();
     match ty {
         SqlType::Array(element) => is_scalar(element),
         SqlType::Row(fields) => fields.iter().all(|field| is_scalar(&field.ty)),

@@ -62,7 +62,8 @@ pub(in crate::tables) fn write(out: &mut Vec<u8>, value: &Value, ty: &SqlType, s
             }
             close(out, b'}');
         }
-        (Value::List(values), SqlType::Map(key, element)) => {
+        (Value::List(values), SqlType::Map(..) | SqlType::Multiset(_)) => {
+            let [key, element] = ty.entry();
             out.push(b'{');
             for entry in values.chunks_exact(2) {
                 if entry[0].is_null() {

@@ -47,7 +47,8 @@ impl Serialize for List<'_> {
             SqlType::Row(fields) => {
                 to.collect_map(fields.iter().zip(self.0).map(|(field, value)| (&field.name, Typed(value, &field.ty))))
             }
-            SqlType::Map(key, value) => {
+            SqlType::Map(..) | SqlType::Multiset(_) => {
+                let [key, value] = self.1.entry();
                 to.collect_map(self.0.chunks_exact(2).map(|entry| (Typed(&entry[0], key), Typed(&entry[1], value))))
             }
             SqlType::Array(element) => to.collect_seq(self.0.iter().map(|value| Typed(value, element))),

@@ -1,12 +1,15 @@
-//! Java's regular expressions, translated for a [`Search`].
+//! Java's regular expressions, translated for a [`Search`] or, if they need it, for backtracking.
 
+mod backtrack;
 mod classes;
+mod program;
 mod translate;
 
 use super::search::{Found, Search, invalid};
 use crate::budget;
 use keystead_stream::Result;
-use translate::translate;
+use program::Program;
+use translate::{Target, translate};
 
 pub(super) struct JavaRegex {
     usual: Compiled,
@@ -16,25 +19,35 @@ pub(super) struct JavaRegex {
     starts_line: bool,
 }
 
-struct Compiled {
-    search: Search,
-    /// The indexes of the user's groups.
-    groups: Vec<usize>,
+enum Compiled {
+    /// With the indexes of the user's groups.
+    Linear(Box<Search>, Vec<usize>),
+    Backtracking(Program),
 }
 
 impl JavaRegex {
     pub(super) fn new(source: &str) -> Result<JavaRegex> {
-        let translated = |with_break| translate(source, with_break).map_err(|reason| invalid(source, reason));
-        let (usual, with_break) = (translated(false)?, translated(true)?);
+        let translated = |target| translate(source, target).map_err(|reason| invalid(source, reason));
+        let usual = translated(Target::Linear)?;
+        let starts_line = usual.starts_line;
+        if usual.backtracks {
+            let program = Program::new(&translated(Target::Backtracking)?.regex, usual.groups + 1);
+            let usual = Compiled::Backtracking(program.map_err(|reason| invalid(source, &reason))?);
+            return Ok(JavaRegex { usual, with_break: None, starts_line });
+        }
+        let with_break = translated(Target::WithBreak)?;
         Ok(JavaRegex {
             usual: Compiled::new(&usual, source)?,
             with_break: (with_break.regex != usual.regex).then(|| Compiled::new(&with_break, source)).transpose()?,
-            starts_line: usual.starts_line,
+            starts_line,
         })
     }
 
     pub(super) fn has_group(&self, group: usize) -> bool {
-        group < self.usual.groups.len()
+        match &self.usual {
+            Compiled::Linear(_, groups) => group < groups.len(),
+            Compiled::Backtracking(program) => group < program.groups,
+        }
     }
 
     fn compiled_for(&self, text: &str) -> &Compiled {
@@ -43,9 +56,9 @@ impl JavaRegex {
     }
 
     pub(super) fn is_match(&self, text: &str) -> Result<bool> {
-        match self.starts_line {
-            true => Ok(self.first(text, 0)?.is_some()),
-            false => self.compiled_for(text).search.is_match(text),
+        match self.compiled_for(text) {
+            Compiled::Linear(search, _) if !self.starts_line => search.is_match(text),
+            _ => Ok(self.first(text, 0)?.is_some()),
         }
     }
 
@@ -55,9 +68,9 @@ impl JavaRegex {
 
     /// Unlike the crate's iterators, this finds an empty match directly behind another match.
     pub(super) fn all<'a>(&self, text: &'a str, group: usize) -> impl Iterator<Item = Result<Found<'a>>> {
-        let (compiled, mut next) = (self.compiled_for(text), Some(0));
+        let (compiled, mut next, mut steps) = (self.compiled_for(text), Some(0), backtrack::allowance(text));
         std::iter::from_fn(move || {
-            let found = compiled.find(text, next.take()?, group).transpose()?;
+            let found = compiled.find(text, next.take()?, group, &mut steps).transpose()?;
             if let Ok(Found { range, .. }) = &found {
                 if self.starts_line && range.start == text.len() {
                     return None;
@@ -86,18 +99,23 @@ impl JavaRegex {
 impl Compiled {
     fn new(translated: &translate::Translated, source: &str) -> Result<Compiled> {
         let search = Search::new(&translated.regex, source)?;
-        Ok(Compiled { groups: search.groups(), search })
+        let groups = search.groups();
+        Ok(Compiled::Linear(Box::new(search), groups))
     }
 
     #[inline]
-    fn find<'a>(&self, text: &'a str, start: usize, group: usize) -> Result<Option<Found<'a>>> {
+    fn find<'a>(&self, text: &'a str, start: usize, group: usize, steps: &mut usize) -> Result<Option<Found<'a>>> {
         // Each of many searches may read the whole text.
         if start > 0 {
             budget::check()?;
         }
-        match self.groups.get(group) {
-            Some(group) => self.search.find(text, start, *group),
-            None => Ok(self.search.find(text, start, 0)?.map(|found| Found { group: None, ..found })),
+        let (search, groups) = match self {
+            Compiled::Linear(search, groups) => (search, groups),
+            Compiled::Backtracking(program) => return backtrack::find(program, text, start, group, steps),
+        };
+        match groups.get(group) {
+            Some(group) => search.find(text, start, *group),
+            None => Ok(search.find(text, start, 0)?.map(|found| Found { group: None, ..found })),
         }
     }
 }

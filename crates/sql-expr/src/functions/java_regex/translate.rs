@@ -3,7 +3,9 @@
 //! The flags mean other things there, so they are applied here. What only the crate knows is passed on.
 
 use super::classes;
+use super::program::{GROUP, LOOKAROUND, REFERENCES};
 use crate::functions::search::{AHEAD, ATOMIC, ATOMIC_RUN};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 type Outcome<T = ()> = Result<T, &'static str>;
@@ -12,6 +14,19 @@ type Outcome<T = ()> = Result<T, &'static str>;
 pub(super) struct Translated {
     pub(super) regex: String,
     pub(super) starts_line: bool,
+    /// Whether it must be translated again, for [`Target::Backtracking`].
+    pub(super) backtracks: bool,
+    /// The number of the user's groups.
+    pub(super) groups: usize,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Target {
+    #[default]
+    Linear,
+    /// The same, for a text that ends with a line break.
+    WithBreak,
+    Backtracking,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -45,13 +60,14 @@ struct Translator<'a> {
     atom: usize,
     /// Whether that part is one character.
     is_letter: bool,
-    with_break: bool,
+    target: Target,
+    /// The numbers of the groups with names.
+    named: BTreeMap<&'a str, usize>,
     out: Translated,
 }
 
-/// `with_break` translates for a text that ends with a line break.
-pub(super) fn translate(source: &str, with_break: bool) -> Outcome<Translated> {
-    let mut translator = Translator { rest: source, with_break, ..Translator::default() };
+pub(super) fn translate(source: &str, target: Target) -> Outcome<Translated> {
+    let mut translator = Translator { rest: source, target, ..Translator::default() };
     while let Some(token) = translator.token()? {
         translator.part(token)?;
     }
@@ -178,12 +194,18 @@ impl<'a> Translator<'a> {
                 self.push(&format!("(?m{}:{anchor})", if flags.unix_lines { "" } else { "R" }));
             }
             Token::Bare('^') => self.push("^"),
-            Token::Bare('$') | Token::Escape('Z') if self.with_break => {
+            Token::Bare('$') | Token::Escape('Z') if self.target != Target::Linear => {
                 let line_break = if flags.unix_lines { r"\n" } else { r"(?mR:$)(?:\r?\n|\r)|[\x{85}\x{2028}\x{2029}]" };
-                self.push(&format!("(?:(?<{AHEAD}{start}>{line_break})?$)"));
+                if self.target == Target::Backtracking {
+                    self.open_marked(LOOKAROUND[0].1);
+                    self.push(&format!("(?:{line_break})?$)"));
+                } else {
+                    self.push(&format!("(?:(?<{AHEAD}{start}>{line_break})?$)"));
+                }
             }
             Token::Bare('$') | Token::Escape('Z') => self.push("$"),
             Token::Escape('R') => self.push(r"(?:\r\n|[\n-\r\x{85}\x{2028}\x{2029}])"),
+            Token::Escape(letter @ ('1'..='9' | 'k')) => self.reference(letter)?,
             Token::Escape(letter) => self.out.regex.extend(['\\', letter]),
             Token::Class(class) => self.push(&class),
             Token::Bare(letter) | Token::Literal(letter) => {
@@ -234,16 +256,47 @@ impl<'a> Translator<'a> {
     fn open(&mut self) -> Outcome {
         self.groups.push((self.out.regex.len(), self.flags));
         self.skip_comments();
-        if ["?=", "?!", "?<=", "?<!", "?>"].iter().any(|opening| self.rest.starts_with(opening)) {
-            return Err("lookaround and atomic groups are not supported");
+        let mut special = LOOKAROUND.into_iter().chain([("?>", ATOMIC)]);
+        if let Some((_, name)) = special.find(|(opening, _)| self.eat(opening)) {
+            self.open_marked(name);
+            return Ok(());
         }
-        // No function finds a group by its name.
         if self.eat("?<") || self.eat("?P<") {
-            self.until('>')?;
+            let name = self.until('>')?;
+            self.named.insert(name, self.out.groups + 1);
         } else if self.eat("?") {
             return self.set_flags();
         }
-        self.push("(");
+        self.out.groups += 1;
+        match self.target {
+            Target::Backtracking => self.open_marked(&format!("{GROUP}.{}", self.out.groups)),
+            _ => self.push("("),
+        }
+        Ok(())
+    }
+
+    /// Opens a group that only backtracking understands. Its place makes the name unique.
+    fn open_marked(&mut self, name: &str) {
+        self.out.backtracks = true;
+        self.push(&format!("(?<{name}.{}>", self.rest.len()));
+    }
+
+    /// Reads a backreference. A further digit belongs to it only if there is such a group by now.
+    fn reference(&mut self, first: char) -> Outcome {
+        let mut group = first.to_digit(10).unwrap_or(0) as usize;
+        while let Some(digit) = self.rest.chars().next().and_then(|next| next.to_digit(10))
+            && (10..=self.out.groups).contains(&(group * 10 + digit as usize))
+        {
+            (group, self.rest) = (group * 10 + digit as usize, &self.rest[1..]);
+        }
+        if first == 'k' {
+            let name = self.until('>')?.strip_prefix('<');
+            group = *name.and_then(|name| self.named.get(name)).ok_or("a backreference has no group")?;
+        }
+        let case = if self.flags.ignores_case { 1 + usize::from(self.flags.unicode_case) } else { 0 };
+        self.open_marked(&format!("{}.{group}", REFERENCES[case]));
+        // The parser would simplify the repetition of a group that can only be empty.
+        self.push("x*)");
         Ok(())
     }
 

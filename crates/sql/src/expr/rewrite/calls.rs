@@ -180,6 +180,15 @@ fn special_call(function: &mut Function) -> Result<Option<Expr>> {
             Some(Expr::Nested(Box::new(take(json))))
         }
         ("map", _) => Some(call("map_of", arguments(list)?)),
+        ("json_arrayagg" | "json_objectagg", _) => {
+            let is_on_null = |clause: &mut _| matches!(clause, FunctionArgumentClause::JsonNullClause(_));
+            for clause in list.clauses.extract_if(.., is_on_null) {
+                let keeps_nulls = clause == FunctionArgumentClause::JsonNullClause(JsonNullClause::NullOnNull);
+                list.args
+                    .push(FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::value(ast::Value::Boolean(keeps_nulls)))));
+            }
+            None
+        }
         ("json_object" | "json_array", _) => {
             let keeps_nulls = match list.clauses[..] {
                 [] => name == "json_object",

@@ -32,6 +32,9 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
             }
             _ => None,
         },
+        Expr::Value(ast::ValueWithSpan { value: ast::Value::UnicodeStringLiteral(text), .. }) => {
+            Some((Value::Text(text.clone()), SqlType::String))
+        }
         Expr::Interval(_) => interval(expr)?,
         _ => signed_number(expr).map(|text| number(&text)).transpose()?,
     };

@@ -44,3 +44,27 @@ fn what_would_change_its_meaning_is_not_sent_to_partitions() {
     }
     converted("array_position(ARRAY[1], 2)").unwrap();
 }
+
+#[tokio::test]
+async fn collecting_aggregates_run_in_batch_queries() {
+    let state = session(&Functions::new().at(Timestamp(0)));
+    for (call, expected) in [
+        ("COLLECT(v)", "{1=1, 3=2}"),
+        ("COLLECT(v) FILTER (WHERE v > 5)", "{}"),
+        ("PERCENTILE(DISTINCT v, ARRAY[0.5, 0])", "[2.0, 1.0]"),
+        ("PERCENTILE(v, 0.5) OVER (ORDER BY s ROWS 1 PRECEDING)", "1.0 2.0 3.0 3.0"),
+        ("JSON_ARRAYAGG(v ORDER BY s DESC NULL ON NULL)", "[3,null,3,1]"),
+        ("JSON_OBJECTAGG(s VALUE v ABSENT ON NULL)", r#"{"a":1,"b":3,"d":3}"#),
+        ("LISTAGG(s ORDER BY s)", "a,b,c,d"),
+    ] {
+        let query = format!("SELECT {call} FROM (VALUES ('b', 3), ('a', 1), ('c', NULL), ('d', 3)) AS t (s, v)");
+        assert_eq!(first_column(&query, &state).await.unwrap().join(" "), expected, "{call}");
+    }
+}
+
+#[tokio::test]
+async fn a_seeded_sequence_goes_on_from_batch_to_batch() {
+    let query = "SELECT COUNT(DISTINCT r) FROM (SELECT RAND(1) AS r FROM UNNEST(SPLIT(REPEAT('a', 100), '')) AS a (x),
+        UNNEST(SPLIT(REPEAT('b', 90), '')) AS b (y))";
+    assert_eq!(first_column(query, &session(&Functions::new().at(Timestamp(0)))).await.unwrap(), ["9000"]);
+}

@@ -52,9 +52,14 @@ fn session(functions: &Functions) -> SessionState {
 
 #[test]
 fn expressions_give_what_flink_gives_whether_folded_or_not() {
-    let lines = [include_str!("flink.txt"), include_str!("flink_edges.txt"), include_str!("differences.txt")]
-        .into_iter()
-        .flat_map(str::lines);
+    let lines = [
+        include_str!("flink.txt"),
+        include_str!("flink_edges.txt"),
+        include_str!("flink_functions.txt"),
+        include_str!("differences.txt"),
+    ]
+    .into_iter()
+    .flat_map(str::lines);
     let cases: BTreeMap<&str, &str> =
         lines.filter(|line| !line.starts_with("--")).filter_map(|line| line.split_once(" => ")).collect();
     assert!(cases.len() > 400);
@@ -118,7 +123,8 @@ fn deep_expressions_are_stored_and_damaged_ones_refused() {
 
 #[test]
 fn the_manual_names_every_scalar_function() {
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/SQL-FUNCTIONS.md")).unwrap();
+    let page = |name| std::fs::read_to_string(format!("{}/../../docs/{name}.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let manual = ["SQL-FUNCTIONS", "SQL-JSON"].map(page).concat();
     let words: Vec<&str> = manual.split(|letter: char| !letter.is_alphanumeric() && letter != '_').collect();
     let mut missing = Functions::new().names();
     missing.retain(|name| Functions::new().has_scalar(name) && !words.contains(&name.to_uppercase().as_str()));

@@ -83,6 +83,8 @@ fn a_changed_insert_ends_as_its_reference_does() {
         "o k {k|ka}: SELECT k {|, SUM(a)|, SUM(a) FILTER (WHERE id >= 30)} FROM e GROUP BY k",
         // Retractions find the sets that have moved.
         "o k {kxyz|kzx}: SELECT k, {MIN(a), MAX(a), COUNT(DISTINCT a)|COUNT(DISTINCT a), MIN(a)} FROM c GROUP BY k",
+        "o k {kxyz|kyz}: SELECT k, {MIN(a),|} CAST(PERCENTILE(a, 0.5) AS INT), CARDINALITY(COLLECT(a)) FROM c GROUP BY k",
+        "o b bx: SELECT b, CAST(PERCENTILE(a, {0|1}) AS INT) FROM u GROUP BY b",
         // An aggregate that is added over updates is computed from the state before it.
         "o n {nx|nxy}: SELECT MOD(s, 3), COUNT(*) {|, MAX(s)} FROM (SELECT k, SUM(a) s FROM e GROUP BY k) GROUP BY MOD(s, 3)",
         "o b {bx|bxy}: SELECT b, SUM(a) {|, MIN(a)} FROM u GROUP BY b",
@@ -345,5 +347,39 @@ fn rows_in_flight_stop_only_a_change_of_their_layout() {
         let (report, _) =
             evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default()).unwrap();
         assert_eq!(report.check(true).is_err_and(|it| it.remedy().contains("STOP JOB")), needs_drain, "{template}");
+    }
+}
+
+#[test]
+fn windows_continue_only_in_their_time_zone() {
+    let job = |zone: &str, columns: &str, values: &str| {
+        let insert = format!(
+            "o w {columns}: SELECT EXTRACT(EPOCH FROM window_end), {values}
+             FROM HOP(TABLE e, DESCRIPTOR(ts), INTERVAL '7' SECOND, INTERVAL '21' SECOND) GROUP BY window_start, window_end"
+        );
+        format!("SET 'table.local-time-zone' = '{zone}'; {}", inserts(&[&insert]))
+    };
+    let (old, new) = (job("Asia/Kolkata", "wab", "SUM(a), SUM(b)"), job("Asia/Kolkata", "wba", "SUM(b), SUM(a)"));
+    let change = |new: &str| Job::start(&old).read(CUT).change(new, Options::default(), false);
+    assert_eq!(change(&new).unwrap().finish("o"), Job::start(&new).finish("o"));
+    let error = change(&job("UTC", "wab", "SUM(a), SUM(b)")).err().unwrap();
+    assert!(error.cause().contains("in the time zone Asia/Kolkata"), "{error}");
+}
+
+#[test]
+fn sorted_partitions_volatile_values_and_joined_times_continue_only_as_they_were() {
+    let sorted = "o i is: SELECT id, SUM(b) OVER (PARTITION BY k ORDER BY a DESC) FROM c";
+    for insert in [
+        sorted,
+        "o k ks: SELECT k, SUM(a) FROM c GROUP BY k HAVING RAND() < 2",
+        "o i in: SELECT MIN(f.id), COUNT(*) FROM e JOIN f ON f.ts BETWEEN e.ts - INTERVAL '9' SECOND AND e.ts
+            GROUP BY TUMBLE(f.ts, INTERVAL '5' SECOND)",
+        "o i i: SELECT id FROM e WHERE ts > CURRENT_WATERMARK(ts)",
+    ] {
+        assert_result(&mut changed(&[insert], &[insert]).unwrap(), insert);
+    }
+    for (old, new) in [("SUM", "MAX"), ("DESC", "ASC"), ("DESC", "DESC ROWS 1 PRECEDING")] {
+        let refusal = changed(&[sorted], &[&sorted.replace(old, new)]).err().unwrap();
+        assert!(refusal.cause().contains("OVER PARTITION BY k"), "{refusal}");
     }
 }

@@ -53,4 +53,5 @@ pub use timers::{TimeDomain, Timer};
 #[doc(hidden)]
 pub mod windows {
     pub use crate::window::arithmetic::*;
+    pub use crate::window::zone::Zone;
 }

@@ -54,7 +54,7 @@ fn invalid(cause: String, remedy: &str) -> Result<()> {
     Err(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy))
 }
 
-fn domain_text(domain: TimeDomain) -> &'static str {
+pub(super) fn domain_text(domain: TimeDomain) -> &'static str {
     if domain == TimeDomain::Processing { " in processing time" } else { "" }
 }
 

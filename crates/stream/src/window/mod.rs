@@ -2,6 +2,7 @@
 
 pub(crate) mod arithmetic;
 mod assigner;
+mod calendar;
 mod combine;
 mod function;
 mod operator;
@@ -10,8 +11,10 @@ pub(crate) mod span;
 mod state;
 mod stream;
 mod trigger;
+pub(crate) mod zone;
 
 pub use assigner::{CountWindows, Global, Sessions, Sliding, Tumbling, WindowAssigner};
+pub use calendar::CalendarWindows;
 pub(crate) use operator::check_windows;
 pub use stream::WindowedStream;
 pub use trigger::{CountTrigger, EndTrigger, IntervalTrigger, PurgingTrigger, Trigger, TriggerAction, TriggerContext};

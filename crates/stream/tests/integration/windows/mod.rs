@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod arithmetic;
+mod calendar;
 mod cases;
 mod combining;
 mod joins;

@@ -166,7 +166,9 @@ impl Settings {
             value = if text::read(value, Type::BOOL)?.0 == Value::Bool(true) { "on" } else { "off" };
         }
         if !value.eq_ignore_ascii_case(default) && !others.iter().any(|other| value.to_lowercase().starts_with(other)) {
-            return Err(Error::new("0A000", format!("{name} is always {default}")));
+            let remedy =
+                if *name == "TimeZone" { "; SET 'table.local-time-zone' to compute in another zone" } else { "" };
+            return Err(Error::new("0A000", format!("{name} is always {default}{remedy}")));
         }
         self.local.remove(name);
         let values =

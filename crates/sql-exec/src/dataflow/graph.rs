@@ -109,6 +109,10 @@ fn stage_name(op: &Op) -> (&'static str, &'static str) {
         Op::LookupJoin(_) => ("lookup", "lookup join"),
         Op::Match(_) => ("match", "pattern matching"),
         Op::Calc { .. } => ("call", "functions of workers"),
+        Op::SortedOver(_) => ("sorted-over", "over aggregation in any order"),
+        Op::Stamp(_) => ("stamp", "volatile functions of updated rows"),
+        Op::Watermark => ("watermark", "current watermark"),
+        Op::Retime { .. } => ("retime", "change of the event time"),
         Op::Process(_) => ("process", "process function"),
         _ => ("normalize", "upserts to changes"),
     }
@@ -359,7 +363,8 @@ impl Builder<'_> {
                     Op::Unnest { column, outer } => steps.push(Step::Unnest(*column, *outer, next)),
                     Op::AssignWindows(assign) => {
                         windows::check(assign.window)?;
-                        steps.push(Step::Windows(assign.window, next));
+                        let zone = crate::plan::zones::of_time(plan, consumer)?;
+                        steps.push(Step::Windows((assign.window, zone), next));
                     }
                     _ => steps.extend(next),
                 }
@@ -370,7 +375,8 @@ impl Builder<'_> {
                     inputs.push((input, columns[..].into()));
                     let key = keys.get(input).cloned().ok_or_else(|| invalid("an operator has no key for an input"))?;
                     // Later operators may rely on the order of a split's rows.
-                    let keeps_order = matches!(node.op, Op::Calc { .. }) && !node.updating;
+                    let keeps_order =
+                        matches!(node.op, Op::Calc { .. } | Op::Watermark | Op::Retime { .. }) && !node.updating;
                     (*at, if keeps_order { Routing::Forward } else { Routing::Keyed }, Step::Edge(Edge::new(0, key)))
                 }
                 Some(Place::Sink(Some(first))) => first.clone(),

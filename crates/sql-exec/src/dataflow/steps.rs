@@ -8,6 +8,7 @@ use crate::data::{Column, Row, SqlType, Value, codec};
 use crate::expr::RowEvaluator;
 use crate::plan::Window;
 use crate::tables::KeyWriter;
+use keystead_stream::engine::windows::Zone;
 use keystead_stream::engine::{Cancellation, Kind, MAX_EVENT_BYTES, Output};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub(super) enum Step {
     Calc(Calc, Vec<Step>),
     /// The array's column, and whether a row without elements is kept.
     Unnest(usize, bool, Vec<Step>),
-    Windows(Window, Vec<Step>),
+    Windows((Window, Zone), Vec<Step>),
     Edge(Edge),
     Insert(usize, Arc<Emit>),
     /// The port and the types of the columns.
@@ -121,9 +122,10 @@ impl Step {
                 };
                 elements.iter().try_for_each(|element| emit(time, std::slice::from_ref(element)))
             }),
-            Step::Windows(window, next) => expand(old, new, next, to, |(time, _), emit| {
-                windows::assign(*window, time).try_for_each(|(start, end)| {
-                    emit(Timestamp(end - 1), &[start, end, end - 1].map(|time| Value::timestamp(Timestamp(time))))
+            Step::Windows((window, zone), next) => expand(old, new, next, to, |(time, _), emit| {
+                windows::assign(*window, Timestamp(zone.local(time.0))).try_for_each(|(start, end)| {
+                    let last = zone.last_before(end);
+                    emit(Timestamp(last), &[start, end, last].map(|time| Value::timestamp(Timestamp(time))))
                 })
             }),
             Step::Edge(edge) => edge.emit([old, new], to.out),

@@ -5,8 +5,9 @@ use crate::expr::Expr;
 use crate::functions::workers::STORED;
 use crate::plan::{
     Aggregate, Frame, Join, JoinKind, JoinType, LookupJoin, Match, Node, Op, Over, Plan, Process, Rank, RankOrder,
-    Reference, Scan, SortKey, WindowGroup, Windowing,
+    Reference, Scan, SortKey, SortedOver, WindowGroup, Windowing,
 };
+use keystead_stream::engine::windows::Zone;
 use std::collections::BTreeSet;
 
 const WINDOW_COLUMNS: [&str; 3] = ["window_start", "window_end", "window_time"];
@@ -56,14 +57,20 @@ pub(super) struct Meaning<'a> {
     node: &'a Node,
     inputs: Vec<&'a Rows>,
     updating: Vec<bool>,
+    /// The plan's nodes up to this one.
+    nodes: &'a [Node],
     ignores_filters: bool,
+    /// What follows the name of a window outside UTC.
+    zone: String,
 }
 
 impl<'a> Meaning<'a> {
     pub(super) fn of_next(terms: &'a mut Terms, plan: &'a Plan, before: &'a [Rows], ignores_filters: bool) -> Self {
         let node = &plan.nodes[before.len()];
         let (inputs, updating) = node.inputs.iter().map(|at| (&before[*at], plan.nodes[*at].updating)).unzip();
-        Meaning { terms, node, inputs, updating, ignores_filters }
+        let zone = crate::plan::zones::of_time(plan, before.len()).ok().filter(|zone| *zone != Zone::UTC);
+        let zone = zone.map(|zone| format!(" in the time zone {zone}")).unwrap_or_default();
+        Meaning { terms, node, inputs, updating, nodes: &plan.nodes[..=before.len()], ignores_filters, zone }
     }
 
     fn rows(&mut self, base: Id, filters: BTreeSet<Id>, columns: Vec<Id>, time: Id) -> Rows {
@@ -89,8 +96,8 @@ impl<'a> Meaning<'a> {
                 columns.push(self.terms.named("element", [base], text));
             }
             Op::AssignWindows(assign) => {
-                let text = format!("{} of {}", assign.window, self.terms.text(base));
-                base = self.terms.named(assign.window.to_string(), [base, time], text);
+                let text = format!("{}{} of {}", assign.window, self.zone, self.terms.text(base));
+                base = self.terms.named(assign.window.to_string() + &self.zone, [base, time], text);
                 columns.extend(WINDOW_COLUMNS.map(|name| self.terms.named(name, [base], name.to_owned())));
                 time = columns[columns.len() - 1];
             }
@@ -154,7 +161,7 @@ impl<'a> Meaning<'a> {
         }
         text += &clause("over", &self.terms.list(&rows, " and "));
         parts.extend(rows);
-        definition.time = times.first().copied();
+        definition.time = definition.time.or(times.first().copied());
         definition.id = self.terms.named(format!("{label} {:?}", self.updating), parts, text);
         definition
     }
@@ -182,8 +189,9 @@ impl<'a> Meaning<'a> {
             Op::WindowGroup(group) => self.window_group(group, definition),
             Op::AssignWindows(assign) => {
                 definition.columns.extend(self.window_columns());
-                let text = format!("{}{}", assign.window, self.keys("PARTITION BY", &assign.keys, definition));
-                Parameters { uses_time: true, ..plain(&format!("assign {}", assign.window), text) }
+                let text =
+                    format!("{}{}{}", assign.window, self.zone, self.keys("PARTITION BY", &assign.keys, definition));
+                Parameters { uses_time: true, ..plain(&format!("assign {}{}", assign.window, self.zone), text) }
             }
             Op::Over(over) => self.over(over, definition),
             Op::Rank(rank) => self.rank(rank, definition),
@@ -203,6 +211,26 @@ impl<'a> Meaning<'a> {
                 definition.columns.extend(&parts);
                 let text = format!("the wait for {}", self.terms.list(&parts, " and "));
                 Parameters { parts, ..plain("deadlines", text) }
+            }
+            Op::SortedOver(over) => self.sorted_over(over, definition),
+            Op::Stamp(values) => {
+                let parts: Vec<Id> = values.iter().map(|value| self.terms.expr(value, input)).collect();
+                definition.keys = self.pick(&crate::plan::order_key(self.nodes, self.nodes.len() - 1));
+                // Two calls of RAND() are different columns.
+                definition
+                    .columns
+                    .extend(parts.iter().zip(0..).map(|(it, at)| self.terms.of(format!("stamp {at}"), [*it])));
+                let text = format!("the values of {}", self.terms.list(&parts, ", "));
+                Parameters { parts, ..plain("stamp", text) }
+            }
+            Op::Watermark => {
+                definition.columns.push(self.terms.named("watermark", [], "CURRENT_WATERMARK".to_owned()));
+                Parameters { uses_time: true, ..plain("watermark", "CURRENT_WATERMARK".to_owned()) }
+            }
+            Op::Retime { column, .. } => {
+                definition.time = Some(input[*column]);
+                let text = format!("the event time {}", self.terms.text(input[*column]));
+                Parameters { parts: vec![input[*column]], ..plain("retime", text) }
             }
             Op::Join(join) => self.join(join, definition),
             Op::LookupJoin(join) => self.lookup(join, definition),
@@ -258,7 +286,7 @@ impl<'a> Meaning<'a> {
         let text = self.grouping(&group.keys, &group.aggregates, definition);
         definition.columns.extend(self.window_columns());
         let (label, parts) = match group.windowing {
-            Windowing::Assigned(window) => (window.to_string(), Vec::new()),
+            Windowing::Assigned(window) => (window.to_string() + &self.zone, Vec::new()),
             Windowing::Attached(start, end) => ("windows".to_owned(), self.pick(&[start, end])),
         };
         Parameters { text: format!("{text} in {label}"), label, parts, uses_time: true }
@@ -275,6 +303,20 @@ impl<'a> Meaning<'a> {
         };
         let text = format!("OVER{} {label} PRECEDING", self.keys("PARTITION BY", &over.keys, definition));
         Parameters { label, parts: Vec::new(), uses_time: !over.by_arrival, text }
+    }
+
+    /// It stores its results, so its calls are part of its identity.
+    fn sorted_over(&mut self, over: &SortedOver, definition: &mut Definition) -> Parameters {
+        let mut calls = Vec::new();
+        for (call, span) in &over.calls {
+            let call = self.call(call);
+            calls.push(self.terms.of(format!("frame {span:?}"), [call]));
+        }
+        definition.columns.extend(&calls);
+        let (keys, order) = (self.keys("PARTITION BY", &over.keys, definition), self.order(&over.order));
+        let by = clause("ORDER BY", &self.terms.list(&order, ", "));
+        let text = format!("{} OVER{keys}{by}", self.terms.list(&calls, ", "));
+        Parameters { label: format!("sorted {:?}", over.limit), parts: [calls, order].concat(), uses_time: false, text }
     }
 
     fn rank(&mut self, rank: &Rank, definition: &mut Definition) -> Parameters {

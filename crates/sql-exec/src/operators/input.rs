@@ -3,6 +3,7 @@
 use super::{Built, RowOperator};
 use crate::data::{Row, SqlType, Value, codec};
 use crate::plan::{Join, JoinKind, Op, Plan, Rank, RankOrder, SortKey};
+use keystead_stream::engine::windows::Zone;
 use keystead_stream::engine::{Context, Kind};
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::Serialize;
@@ -23,6 +24,8 @@ pub(super) struct Input {
     pub(super) has_versions: bool,
     /// Whether a ranking puts the later of two equal rows first.
     pub(super) later_wins: bool,
+    /// That of the bounds of windows. An error matters only to an operator that has windows.
+    pub(super) zone: Result<Zone>,
 }
 
 impl Input {
@@ -36,6 +39,7 @@ impl Input {
             ttl_ms: plan.state_ttl_ms.filter(|ttl| *ttl > 0),
             retracts_in_time: retracts_in_time(plan, plan.nodes[node].inputs[0]),
             later_wins: super::rank::later_wins(plan, node),
+            zone: crate::plan::zones::of_time(plan, node),
             has_versions: plan
                 .nodes
                 .iter()

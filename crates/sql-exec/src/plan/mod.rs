@@ -2,6 +2,8 @@
 
 mod routing;
 mod specs;
+#[doc(hidden)]
+pub mod zones;
 
 #[doc(hidden)]
 pub use routing::order_key;
@@ -100,6 +102,17 @@ pub enum Op {
     Deadlines(Vec<Deadline>),
     #[doc(hidden)]
     Process(Process),
+    #[doc(hidden)]
+    SortedOver(SortedOver),
+    /// Appends volatile values to each row, and the same ones to its retraction.
+    #[doc(hidden)]
+    Stamp(Vec<Expr>),
+    /// Appends the watermark that each row meets.
+    #[doc(hidden)]
+    Watermark,
+    /// Makes a column the event time. It is at most `lag_ms` before the present one.
+    #[doc(hidden)]
+    Retime { column: usize, lag_ms: u64 },
 }
 
 impl Op {
@@ -127,6 +140,38 @@ pub struct Process {
     pub has_event_time: bool,
     /// Whether rows wait for the watermark, and are processed in the order of their time.
     pub is_ordered: bool,
+}
+
+/// `OVER` in any order and over any input. Its output is the input's columns, then the calls, and is updating.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SortedOver {
+    pub keys: Vec<usize>,
+    pub order: Vec<SortKey>,
+    /// Those without a frame are `row_number`, `rank`, `dense_rank`, `lag` and `lead`.
+    pub calls: Vec<(Aggregate, Option<Span>)>,
+    /// For a top-N: the largest value of the only call, which is `rank` or `dense_rank`.
+    pub limit: Option<u64>,
+}
+
+/// A frame, by the distances of its ends from the current row. `None` is unbounded.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    pub unit: SpanUnit,
+    pub start: Option<i64>,
+    pub end: Option<i64>,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SpanUnit {
+    Rows,
+    /// Rows that are equal in the order count as one.
+    Groups,
+    /// The value of the order's only column, an integer or microseconds.
+    Values,
 }
 
 /// A moment that a row gives.

@@ -13,7 +13,7 @@ pub const DEFAULT: &str = "default.";
 pub const SERIAL: &str = "SERIAL";
 /// Followed by a column's name. Its value is the most characters that the column takes.
 pub const LENGTH: &str = "length.";
-/// Followed by a column's name. `true` for a `TIMESTAMPTZ`.
+/// Followed by a column's name. `true` for a `TIMESTAMP_LTZ`, or the mask of a type that has some. Any table may have it.
 pub const ZONED: &str = "zoned.";
 /// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
 pub const SINGLE_ROW: &str = "sink.single-row";
@@ -69,7 +69,7 @@ pub fn default_of<'a>(table: &'a Table, column: &str) -> Option<&'a str> {
 }
 
 pub fn is_zoned(table: &Table, column: &str) -> bool {
-    table.option(&format!("{ZONED}{column}")) == Some("true")
+    is_managed(table) && table.option(&format!("{ZONED}{column}")) == Some("true")
 }
 
 /// The columns that limit their characters, with the limits.

@@ -3,6 +3,7 @@
 //! A plan has them only if no such peer is a member. Its format then keeps one that comes back from running it.
 
 use super::{Table, writers};
+use crate::data::SqlType;
 use crate::plan::{EXTENDED_FORMAT, FORMAT, Node, Op};
 
 /// The option that lets a table which ignores errors read JSON arrays, and its value. Without it the table skips them,
@@ -31,11 +32,32 @@ pub fn add_array_option(table: &mut Table) {
     }
 }
 
+/// A part of the query for which 0.1.1 has no operator.
+pub fn new_query_form(nodes: &[Node]) -> Option<&'static str> {
+    nodes.iter().find_map(|node| match node.op {
+        Op::SortedOver(_) => Some("ranking or OVER without a time attribute"),
+        Op::Stamp(_) => Some("a function such as NOW() over updated rows"),
+        Op::Watermark => Some("CURRENT_WATERMARK"),
+        Op::Retime { .. } => Some("the right side's time after an interval join"),
+        _ if node.columns.iter().any(|column| matches!(column.ty, SqlType::Multiset(_))) => Some("the type MULTISET"),
+        _ => None,
+    })
+}
+
 /// The oldest format whose peers give these nodes their meaning.
 pub fn format(nodes: &[Node]) -> u32 {
     let reads_arrays = scanned(nodes).filter_map(array_option).any(|(_, value)| value == Some(true));
     let has_new_stages = nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)) || node.op.runs_in_workers());
-    if reads_arrays || has_new_stages || writers::all(nodes).any(|writer| writer.id.is_some()) {
+    if crate::plan::zones::has_any(nodes) {
+        return EXTENDED_FORMAT;
+    }
+    let has_new_connector = nodes.iter().any(|node| super::has_new_connector(&node.op));
+    if has_new_connector
+        || reads_arrays
+        || has_new_stages
+        || new_query_form(nodes).is_some()
+        || writers::all(nodes).any(|writer| writer.id.is_some())
+    {
         EXTENDED_FORMAT
     } else {
         FORMAT

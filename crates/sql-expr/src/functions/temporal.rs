@@ -1,13 +1,14 @@
-//! Functions of dates and times. The session's time zone is UTC.
+//! Functions of dates and times.
 
 use super::library::{Builtin, function, syntax};
 use super::site::{Bound, Site, overflow};
+use super::zones::{self, Zone};
 use crate::data::SqlType::{BigInt, Date, IntervalDay, IntervalMonth, String as Text, Time, Timestamp};
 use crate::data::calendar::unit;
 use crate::data::calendar::{self, DAY, HOUR, MILLISECOND, MINUTE, SECOND};
 use crate::data::{SqlType, Value};
 use chrono::{Datelike, NaiveDate};
-use keystead_stream::Result;
+use keystead_stream::{Error, Result};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["extract"], |site| extract(site, &site.keyword(0)?, 1)),
@@ -165,10 +166,16 @@ fn date_part(field: &str) -> Option<fn(NaiveDate) -> i64> {
 
 /// `FLOOR` or `CEIL` to a unit. Weeks start on Sunday. From weeks up, the time of day is ignored.
 pub(super) fn round(site: &Site<'_>, is_up: bool) -> Result<Bound> {
+    round_in(site, is_up, Zone::UTC)
+}
+
+/// Rounds an instant by a zone's clocks. An hour that they repeat is two hours, but a day has one start.
+pub(super) fn round_in(site: &Site<'_>, is_up: bool, zone: Zone) -> Result<Bound> {
     let (ty, (size, interval)) = (time_type(site, 0)?, time_unit(site, 1)?);
     if ty == Time && (interval == IntervalMonth || size >= DAY) {
         return Err(site.mismatch());
     }
+    let has_days = interval == IntervalMonth || size >= DAY;
     let rounded = move |micros: i64| {
         let day = micros.div_euclid(DAY);
         let is_past = |start: i64| i64::from(is_up && start < day);
@@ -184,6 +191,13 @@ pub(super) fn round(site: &Site<'_>, is_up: bool) -> Result<Bound> {
             start.checked_add(if is_up && start < micros { size } else { 0 })
         }
     };
+    let rounded = move |instant: i64| {
+        let local = zones::to_local(zone, instant);
+        match has_days && zone != Zone::UTC {
+            true => zone.first_from(rounded(local)? / MILLISECOND).checked_mul(MILLISECOND),
+            false => rounded(local)?.checked_sub(local - instant),
+        }
+    };
     let factor = if ty == Date { DAY } else { 1 };
     site.function(&[ty.clone(), Text], 2, ty.clone(), move |a| {
         let micros = a.int(0).checked_mul(factor).and_then(&rounded).ok_or_else(|| overflow(&ty))?;
@@ -193,14 +207,19 @@ pub(super) fn round(site: &Site<'_>, is_up: bool) -> Result<Bound> {
 
 /// `TO_TIMESTAMP_LTZ(number, digits)`: the number counts units with that many fractional digits.
 pub(super) fn from_epoch(site: &Site<'_>) -> Result<Bound> {
-    let digits = if site.types.len() == 1 { Some(3) } else { site.constant(1).and_then(Value::as_int) };
-    let digits = digits.filter(|digits| (0..=9).contains(digits));
-    let digits = digits.ok_or_else(|| site.refuse("needs a constant from 0 to 9 as argument 2"))? as u8;
-    let (precision, nanos) = (digits.max(3), 10_i128.pow(9 - u32::from(digits)));
+    let precision = match site.constant(1) {
+        Some(Value::Int(digits @ 0..=9)) => (*digits as u8).max(3),
+        Some(Value::Null) | None => 3,
+        Some(_) => return Err(site.refuse("needs a constant from 0 to 9 as argument 2")),
+    };
     let (ty, one) = if site.types[0].is_integer() { (BigInt, 1) } else { (SqlType::Decimal(38, 9), 1_000_000_000) };
     let parameters = [ty, BigInt][..site.types.len().min(2)].to_vec();
     site.takes(&[site.types[0].clone(), BigInt], 1)?;
     Ok(Bound::new(parameters, Timestamp(precision), move |a| {
+        let digits @ 0..=9 = a.optional_int(1).unwrap_or(3) else {
+            return Err(Error::failed("the precision of TO_TIMESTAMP_LTZ must be from 0 to 9"));
+        };
+        let nanos = 10_i128.pow(9 - digits as u32);
         let micros = a.digits(0).checked_mul(nanos).and_then(|nanos| i64::try_from(nanos.div_euclid(1_000 * one)).ok());
         // The years 0 to 9999.
         let micros = micros.filter(|micros| (-719_528 * DAY..2_932_897 * DAY).contains(micros));

@@ -21,12 +21,13 @@ use crate::budget::{self, Budget};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, Row, SqlType, arrow};
 use crate::expr::parameters::Inference;
-use crate::functions::{Functions, install};
+use crate::functions::{Functions, install, zoned};
 use crate::planner::{self, Parameter, Tables, analyze_and_optimize};
 use crate::results::inserts;
 use crate::session::{Error, Objects, Result, Rows, Shared, is_streamed};
 use crate::syntax::{Create, Query};
 use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::error::DataFusionError;
@@ -35,6 +36,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionConfig;
 use futures::{StreamExt, TryStreamExt};
 use keystead_sql_exec::budget::{fits, fits_one_value, size};
+use keystead_sql_exec::data::instants;
 use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +53,8 @@ pub(crate) struct Batch {
     functions: Functions,
     catalog: Catalog,
     tables: Tables,
+    /// The types of the columns that the result is written to. Other results have local times in place of instants.
+    pub(crate) targets: Vec<DataType>,
 }
 
 /// A DataFusion session that shares the peer's memory for queries.
@@ -67,7 +71,7 @@ impl Batch {
         let mut state =
             planner::rules::install(install(&functions, state_builder(shared, SessionConfig::new())?)).build();
         state.mark_start_execution();
-        Ok(Batch { state, functions, catalog, tables })
+        Ok(Batch { state, functions, catalog, tables, targets: Vec::new() })
     }
 
     /// For a query that reads no table.
@@ -80,6 +84,7 @@ impl Batch {
             functions,
             catalog: Catalog::default(),
             tables: Tables::new(),
+            targets: Vec::new(),
         }
     }
 
@@ -91,9 +96,13 @@ impl Batch {
     /// The result's columns and the optimised plan.
     fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
         let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
-        let plan = Budget::current().plan(|| {
+        let mut plan = Budget::current().plan(|| {
             top::push_down(partial::push_down(analyze_and_optimize(&self.state, shadowing::separate(logical)?)?)?)
         })??;
+        if self.functions.zone().is_some() {
+            let target = |at: usize| self.targets.get(at).filter(|ty| instants::has_any(ty));
+            plan = zoned::map_columns(plan, |at, value, ty| zoned::convert(value, ty, target(at), &self.functions))?;
+        }
         Ok((arrow::columns(plan.schema().as_arrow())?, plan))
     }
 

@@ -7,6 +7,7 @@ use crate::functions::{Functions, udf};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr as DfExpr, ExprSchemable, Like, Operator, lit};
+use keystead_sql_exec::functions::zones::typing;
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// Converts an expression over the columns of `schema`. What a pipeline cannot evaluate is refused.
@@ -27,6 +28,7 @@ struct Converter<'a> {
 }
 
 fn unsupported(what: &str) -> Error {
+    let what = crate::planner::without_debug_output(what);
     Error::new(ErrorKind::Invalid, format!("{what} is not supported in a streaming query"))
         .with_remedy("see docs/SQL-FUNCTIONS.md for the functions and operators")
 }
@@ -66,6 +68,16 @@ impl Converter<'_> {
         Expr::call(name, arguments, &self.input, self.functions)
     }
 
+    fn type_of(&self, expr: &DfExpr) -> Result<DataType> {
+        expr.get_type(self.schema).map_err(crate::planner::explain_error)
+    }
+
+    /// A call whose arguments have the types of `given`, which matter only outside UTC.
+    fn typed(&self, name: &str, arguments: Vec<Expr>, given: &[DfExpr]) -> Result<Expr> {
+        let types = given.iter().filter(|_| self.functions.zone().is_some()).map(|it| self.type_of(it));
+        Ok(udf::typed(name, (arguments, &types.collect::<Result<Vec<_>>>()?), &self.input, self.functions)?.0)
+    }
+
     fn unary(&self, name: &str, operand: &DfExpr) -> Result<Expr> {
         self.call(name, vec![self.convert(operand)?])
     }
@@ -87,6 +99,10 @@ impl Converter<'_> {
         match expr {
             _ if self.functions.has_fixed_clock() && differs_in_batch(expr) => {
                 Err(unsupported(&format!("the expression {expr}")))
+            }
+            DfExpr::Cast(cast) if self.functions.zone().is_some() => {
+                let types = (&self.type_of(&cast.expr)?, cast.field.data_type());
+                typing::cast(self.convert(&cast.expr)?, types, &self.input, self.functions.zone())
             }
             DfExpr::Cast(cast) if has_other_zone(cast.field.data_type()) => {
                 Err(unsupported("AT TIME ZONE").with_remedy("use CONVERT_TZ"))
@@ -137,9 +153,7 @@ impl Converter<'_> {
                 match call.name() {
                     "get_field" => arguments.into_iter().map(Ok).reduce(|row, name| self.field(row?, name?)),
                     "date_trunc" if !self.functions.has_fixed_clock() => self.date_trunc(expr, arguments),
-                    name if self.functions.has_scalar(name) => {
-                        Some(udf::stored(name, arguments, &self.input, self.functions))
-                    }
+                    name if self.functions.has_scalar(name) => Some(self.typed(name, arguments, &call.args)),
                     _ => None,
                 }
                 .unwrap_or_else(|| Err(unsupported(&format!("the function {}", call.name().to_uppercase()))))
@@ -161,7 +175,7 @@ impl Converter<'_> {
         let unit = unit.to_uppercase();
         let ty = SqlType::from_arrow(&call.get_type(self.schema).ok()?).ok()?;
         let is_same = ["SECOND", "MINUTE", "HOUR", "DAY", "MONTH", "QUARTER", "YEAR"].contains(&unit.as_str());
-        is_same.then(|| self.call("floor", vec![time, text(&unit)])?.cast(&self.input, &ty))
+        is_same.then(|| self.typed("floor", vec![time, text(&unit)], &[call.clone(), lit("")])?.cast(&self.input, &ty))
     }
 
     fn binary(&self, operator: Operator, left: Expr, right: Expr) -> Result<Expr> {

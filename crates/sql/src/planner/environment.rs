@@ -58,7 +58,7 @@ impl Environment {
         let types = SessionStateBuilder::new_from_existing(state.clone()).type_planner().clone();
         Arc::new(Environment {
             state: state.clone(),
-            functions: Functions::default(),
+            functions: Functions::default().in_zone(crate::functions::udf::zone_of(state)),
             is_streaming: false,
             has_first_rules: false,
             types,
@@ -79,9 +79,17 @@ impl Environment {
 
     /// Types, simplifies and converts an expression that is not part of a logical plan.
     pub(super) fn expression(&self, expr: df::Expr, schema: &DFSchema) -> Result<Expr> {
+        Ok(self.typed(expr, schema)?.0)
+    }
+
+    /// The same with its type, which tells instants from local times.
+    pub(super) fn typed(&self, expr: df::Expr, schema: &DFSchema) -> Result<(Expr, DataType)> {
         let projection = Projection::try_new(vec![expr.alias("$value")], placeholder(schema)).map_err(explain_error)?;
-        match optimize::simplify(self.analyze(LogicalPlan::Projection(projection))?)?.expressions().first() {
-            Some(expr) => from_datafusion(expr, schema, &self.functions),
+        let plan = optimize::simplify(self.analyze(LogicalPlan::Projection(projection))?)?;
+        match plan.expressions().first() {
+            Some(expr) => {
+                Ok((from_datafusion(expr, schema, &self.functions)?, plan.schema().field(0).data_type().clone()))
+            }
             None => Err(invalid("expected an expression")),
         }
     }

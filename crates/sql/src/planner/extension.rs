@@ -2,11 +2,13 @@
 //!
 //! They name their input's columns by position. That is safe because no rule in use removes or reorders columns.
 
-use crate::data::{Column, arrow};
+use crate::data::Column;
 use crate::expr::Expr;
 use crate::plan::{Match, Window};
+use datafusion::arrow::datatypes::Field;
 use datafusion::common::{self, DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{self as df, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
+use keystead_sql_exec::data::instants::{self, Mark};
 use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::fmt;
@@ -36,6 +38,8 @@ pub(super) struct Pattern {
     pub(super) spec: Match,
     /// The measures that are `MATCH_ROWTIME()`.
     pub(super) rowtime: Vec<usize>,
+    /// Which timestamps of the output are instants.
+    pub(super) marks: Vec<Mark>,
 }
 
 #[derive(Debug)]
@@ -54,8 +58,17 @@ impl Relation {
         qualifier: Option<&str>,
         own: &[Column],
     ) -> common::Result<LogicalPlan> {
-        let qualifier = qualifier.map(TableReference::bare);
-        let fields = arrow::schema(own).fields().iter().map(|field| (qualifier.clone(), Arc::clone(field))).collect();
+        let marks = match (&kind, &input) {
+            (Kind::Windows { time, .. }, Some(input)) => {
+                [vec![None, None], instants::marks(input.schema().field(*time).data_type())].concat()
+            }
+            (Kind::Elements(array, ..), _) => instants::marks(&df::ExprSchemable::get_type(array, &DFSchema::empty())?),
+            (Kind::Match(pattern), _) => pattern.marks.clone(),
+            _ => Vec::new(),
+        };
+        let (qualifier, mut marks) = (qualifier.map(TableReference::bare), marks.into_iter());
+        let field = |it: &Column| Field::new(&it.name, instants::marked(&it.ty.to_arrow(), &mut marks), it.nullable);
+        let fields = own.iter().map(field).map(|field| (qualifier.clone(), Arc::new(field))).collect();
         let own = DFSchema::new_with_metadata(fields, Default::default())?;
         Ok(LogicalPlan::Extension(Extension { node: Arc::new(Relation::new(Arc::new(kind), input, own)?) }))
     }

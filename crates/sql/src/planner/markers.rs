@@ -1,4 +1,4 @@
-//! Functions that only the planner sees: those of group windows, and `ROW_NUMBER` and `LAG` with Flink's types.
+//! Functions that only the planner sees: those of group windows, `CURRENT_WATERMARK`, and those of `OVER`.
 
 use super::errors::{carry, explain_error};
 use super::extension::{Kind, Relation};
@@ -14,10 +14,12 @@ use datafusion::logical_expr::{
     Aggregate, ColumnarValue, Expr, LogicalPlan, PartitionEvaluator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility, WindowUDF, WindowUDFImpl,
 };
+use keystead_sql_exec::data::instants;
 use keystead_stream::Result;
 use std::sync::Arc;
 
 const GROUP_WINDOWS: [&str; 3] = ["tumble", "hop", "session"];
+const WATERMARK: &str = "current_watermark";
 const PROPERTIES: [&str; 3] = ["start", "end", "rowtime"];
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -31,9 +33,20 @@ pub(super) fn install(builder: &mut SessionStateBuilder) {
     let properties = GROUP_WINDOWS.iter().flat_map(|window| PROPERTIES.map(|property| format!("{window}_{property}")));
     let properties = properties.map(|name| Arc::new(ScalarUDF::new_from_impl(marker(name))));
     builder.scalar_functions().get_or_insert_default().extend(properties);
-    let row_number = Marker { name: "row_number".into(), signature: Signature::nullary(Volatility::Immutable) };
-    let ordered = [row_number, marker("lag".into())].map(|marker| Arc::new(WindowUDF::new_from_impl(marker)));
-    builder.window_functions().get_or_insert_default().extend(ordered);
+    // In front, it yields to a user's function of that name. As a volatile function it stays where it is written.
+    let watermark = Marker { name: WATERMARK.into(), signature: Signature::any(1, Volatility::Volatile) };
+    if !builder.aggregate_functions().iter().flatten().any(|it| it.name() == WATERMARK || it.aliases() == [WATERMARK]) {
+        builder.scalar_functions().get_or_insert_default().insert(0, Arc::new(ScalarUDF::new_from_impl(watermark)));
+    }
+    let rank = |name: &str| Marker { name: name.into(), signature: Signature::nullary(Volatility::Immutable) };
+    let ordered = [rank("row_number"), rank("rank"), rank("dense_rank"), marker("lag".into()), marker("lead".into())];
+    builder.window_functions().get_or_insert_default().extend(ordered.map(|it| Arc::new(WindowUDF::new_from_impl(it))));
+}
+
+/// The argument, if this is a call of `CURRENT_WATERMARK`.
+pub(super) fn watermark_argument(expr: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    call.args.first().filter(|_| call.name() == WATERMARK && call.func.inner().is::<Marker>())
 }
 
 impl ScalarUDFImpl for Marker {
@@ -45,8 +58,9 @@ impl ScalarUDFImpl for Marker {
         &self.signature
     }
 
-    fn return_type(&self, _arguments: &[DataType]) -> common::Result<DataType> {
-        Ok(WINDOW_TYPE.to_arrow())
+    fn return_type(&self, arguments: &[DataType]) -> common::Result<DataType> {
+        let time = arguments.first().filter(|_| !self.name.ends_with("_start") && !self.name.ends_with("_end"));
+        Ok(instants::like(&WINDOW_TYPE.to_arrow(), time.unwrap_or(&DataType::Null)))
     }
 
     fn invoke_with_args(&self, _arguments: ScalarFunctionArgs) -> common::Result<ColumnarValue> {

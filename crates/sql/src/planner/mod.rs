@@ -37,15 +37,17 @@ mod using;
 mod workers;
 pub(crate) mod writes;
 
-pub(crate) use errors::carry;
+pub(crate) use define::inherit;
 pub use errors::explain_error;
+pub(crate) use errors::{carry, without_debug_output};
 pub use explain::explain;
 pub(crate) use passes::analyze_and_optimize;
 pub use settings::Settings;
 pub(crate) use workers::process::IMPLICIT;
 
 use crate::catalog::{Catalog, Entry};
-use crate::data::{SqlType, Value};
+use crate::data::{Column, SqlType, Value};
+use crate::expr::Expr;
 use crate::functions::Functions;
 use crate::plan::{Op, Plan};
 use crate::syntax::{Create, Definition, MAX_VIEW_DEPTH, Name, Query, Statement, invalid, on_large_stack};
@@ -53,6 +55,9 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use environment::Environment;
+use keystead_sql_exec::data::instants;
+use keystead_sql_exec::functions::zones::{Zone, typing};
+use keystead_sql_exec::plan::zones;
 use keystead_stream::Result;
 use lower::Graph;
 use resolve::Resolver;
@@ -78,17 +83,19 @@ pub fn plan(
     if let Statement::Explain(explained) = statement {
         return plan(explained, catalog, settings, functions, parameters);
     }
-    on_large_stack(|| {
+    let attempt = |is_second_try| -> Result<Plan> {
+        let functions = &functions.in_zone(settings.zone());
         let environment = Environment::streaming(functions, settings.has_first_rules);
         let no_tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
         let mut graph = Graph::new(functions);
         graph.frames.clone_from(&settings.frames);
+        graph.is_second_try = is_second_try;
         graph.follows_clock = settings.follows_clock;
         let first = match statement {
-            Statement::Query(query) => collect(query, &[], &mut resolver, &mut graph, parameters)?,
+            Statement::Query(query) => collect(query, None, &mut resolver, &mut graph, parameters)?,
             Statement::Create(Create { definition: Definition::MaterializedView { columns, query }, .. }) => {
-                collect(query, columns, &mut resolver, &mut graph, parameters)?
+                collect(query, Some(columns), &mut resolver, &mut graph, parameters)?
             }
             Statement::Insert(inserts) if !inserts.is_empty() => {
                 inserts.iter().try_for_each(|insert| insert::lower(insert, &mut resolver, &mut graph, parameters))?;
@@ -101,19 +108,55 @@ pub fn plan(
         let built = crate::operators::check(&plan, functions).and_then(|()| crate::dataflow::build(&plan, functions));
         built.map_err(|error| first.locate(error))?;
         Ok(plan)
+    };
+    on_large_stack(|| {
+        attempt(false).or_else(|error| {
+            // A view that follows the clock is tried without that first, as 0.1.1 plans it.
+            let may_help = error.kind() == keystead_stream::ErrorKind::Invalid && !settings.follows_clock;
+            if may_help { attempt(true) } else { Err(error) }
+        })
     })
 }
 
+/// A materialized view has `names`, and keeps its instants. A client gets local times.
 fn collect<'q>(
     query: &'q Query,
-    names: &[Name],
+    names: Option<&[Name]>,
     resolver: &mut Resolver<'_>,
     graph: &mut Graph,
     parameters: &[Parameter],
 ) -> Result<&'q Query> {
-    let (rows, columns) = resolver.lower(query, graph, parameters)?;
-    graph.add_sink(Op::Collect, rows, define::rename(columns, names)?);
+    let (mut rows, columns) = resolver.lower(query, graph, parameters)?;
+    if let (None, zone @ Some(_)) = (names, resolver.environment.functions.zone()) {
+        let types = Vec::from_iter(columns.iter().map(|column| column.ty.clone()));
+        let local = |(at, ty)| typing::convert(Expr::Column(at), (ty, &instants::local(ty)), &types, zone, &Ok);
+        rows = graph.project(rows, None, resolver.result.iter().enumerate().map(local).collect::<Result<_>>()?);
+    }
+    graph.add_sink(Op::Collect, rows, define::rename(columns, names.unwrap_or_default())?);
     Ok(query)
+}
+
+/// The options that say which of the columns that store a query's result are `TIMESTAMP_LTZ`.
+pub(crate) fn zoned_columns(
+    query: &Query,
+    columns: &[Column],
+    catalog: &Catalog,
+    functions: &Functions,
+) -> Result<BTreeMap<String, String>> {
+    if columns.iter().all(|column| instants::marks(&column.ty.to_arrow()).is_empty()) {
+        return Ok(BTreeMap::new());
+    }
+    let found = on_large_stack(|| {
+        // Types are the same in all zones but UTC.
+        let (environment, tables) =
+            (Environment::streaming(&functions.in_zone(Some(Zone::fixed(60))), false), Tables::new());
+        let mut resolver = Resolver::new(&environment, catalog, &tables);
+        resolver.columns(query)?;
+        let typed = columns.iter().zip(&resolver.result);
+        Ok(typed.filter_map(|(it, ty)| zones::column_option(&it.name, ty.is_nested(), &instants::mask(ty))).collect())
+    });
+    // Some queries are accepted only in UTC.
+    if functions.zone().is_some() { found } else { Ok(found.unwrap_or_default()) }
 }
 
 /// Checks a definition and makes its entry. Whether the name is free is the caller's concern.

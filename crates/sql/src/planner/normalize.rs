@@ -1,5 +1,7 @@
 //! Rewrites a syntax tree into what DataFusion reads as Flink would, and refuses what DataFusion would ignore.
 
+mod forms;
+
 use super::environment::Environment;
 use super::named_windows::NamedWindows;
 use super::rows::RowComparisons;
@@ -11,8 +13,8 @@ use crate::expr::rewrite::postgres::Idioms;
 use crate::syntax::{Name, invalid, refuse, visit};
 use datafusion::sql::sqlparser::ast::{
     self, Expr, FunctionArguments, GroupByExpr, Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowExpr,
-    ObjectName, SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins, VisitMut, VisitorMut,
-    WindowFrameBound, WindowSpec, WindowType,
+    ObjectName, SelectItem, SetExpr, TableFactor, TableWithJoins, VisitMut, VisitorMut, WindowFrameBound, WindowSpec,
+    WindowType,
 };
 use keystead_stream::{Error, Result};
 use std::collections::BTreeSet;
@@ -102,13 +104,21 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        if let Expr::Function(ast::Function { over: Some(WindowType::WindowSpec(window)), .. }) = expr {
+        if let Expr::Function(ast::Function { over: Some(WindowType::WindowSpec(window)), .. }) = expr
+            && !self.environment.has_first_rules
+        {
             flow(self.windows.complete(window))?;
+        }
+        if self.environment.functions.zone().is_some() {
+            flow(rewrite::zones::rewrite(expr))?;
         }
         flow(self.idioms.map_or(Ok(()), |idioms| idioms.rewrite(expr)))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        if !self.environment.has_first_rules {
+            flow(forms::rewrite(expr, self.environment))?;
+        }
         flow(self.expr(expr).and_then(|()| self.rows.as_mut().map_or(Ok(()), |rows| rows.expand(expr))))
     }
 }
@@ -145,9 +155,6 @@ impl Normalizer<'_> {
         let mut bodies = vec![&*query.body];
         while let Some(body) = bodies.pop() {
             match body {
-                SetExpr::SetOperation { op, set_quantifier: SetQuantifier::All, .. } if *op != SetOperator::Union => {
-                    return unsupported(&format!("{op} ALL"), "leave out ALL, or compare counts with a join");
-                }
                 SetExpr::SetOperation { left, right, .. } => bodies.extend([&**left, &**right]),
                 SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::Values(_) => {}
                 _ => return Err(invalid("expected SELECT or VALUES")),
@@ -171,6 +178,9 @@ impl Normalizer<'_> {
         {
             *keys = std::mem::take(keys).into_iter().flat_map(group_window_keys).collect();
         }
+        if let (GroupByExpr::Expressions(keys, _), Some(rows)) = (&mut select.group_by, &mut self.rows) {
+            keys.iter_mut().try_for_each(|key| forms::list_sets(key, rows, self.environment))?;
+        }
         self.name_columns(&mut select.projection);
         match &mut select.distinct {
             Some(ast::Distinct::On(keys)) => {
@@ -181,15 +191,19 @@ impl Normalizer<'_> {
     }
 
     fn joins(&mut self, from: &mut TableWithJoins) -> Result<()> {
-        use JoinOperator::{FullOuter, Right, RightOuter};
+        let mut merges = false;
         for operator in from.joins.iter_mut().map(|join| &mut join.join_operator) {
             let has_using =
                 matches!(constraint_mut(operator), Some(JoinConstraint::Using(_) | JoinConstraint::Natural));
-            // The key is the left side's column, even where that side has no row.
-            if has_using && matches!(operator, FullOuter(_) | Right(_) | RightOuter(_)) {
-                return unsupported("USING or NATURAL in a RIGHT or FULL join", "use ON, and COALESCE for the key");
-            }
+            merges |= has_using && merges_keys(operator);
             self.has_using |= has_using;
+        }
+        // The key is computed from both sides, so each needs a name.
+        for factor in scopes::factors(std::slice::from_mut(from)).into_iter().filter(|_| merges) {
+            if let TableFactor::Derived { alias: alias @ None, .. } = factor {
+                let name = Ident::with_quote('`', distinct_name("$side", &mut self.relations));
+                *alias = Some(ast::TableAlias { explicit: true, name, columns: Vec::new(), at: None });
+            }
         }
         Ok(())
     }
@@ -222,6 +236,11 @@ impl Normalizer<'_> {
 
     fn factor(&mut self, factor: &mut TableFactor) -> Result<()> {
         lateral::rewrite(factor, self.environment)?;
+        if let TableFactor::UNNEST { array_exprs, with_ordinality, .. } = factor
+            && std::mem::take(with_ordinality)
+        {
+            *array_exprs = array_exprs.drain(..).map(|it| rewrite::calls::call(lateral::ORDINALITY, [it])).collect();
+        }
         let (alias, streaming_only) = match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
                 return unsupported("TABLESAMPLE", "filter with RAND()");
@@ -283,6 +302,11 @@ impl Normalizer<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether a row may lack its left side, so that a key of `USING` has to come from either.
+pub(super) fn merges_keys(operator: &JoinOperator) -> bool {
+    matches!(operator, JoinOperator::FullOuter(_) | JoinOperator::Right(_) | JoinOperator::RightOuter(_))
 }
 
 /// The condition of a join that DataFusion plans.

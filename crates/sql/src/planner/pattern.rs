@@ -9,16 +9,19 @@ use super::extension::{Kind, Pattern, Relation};
 use super::lower::aggregate_call;
 use super::normalize::upper_name;
 use super::relations::{Scope, milliseconds};
+use super::source::nullable_schema;
 use crate::data::{Column, SqlType, Value, arrow};
 use crate::expr::Expr;
 use crate::plan::{Match, Reference, Skip, SortKey, Variable};
 use crate::syntax::{Name, WITHIN, invalid, refuse, unknown, visit, visit_expressions};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{self as df, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{
     self, AfterMatchSkip, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, MatchRecognizePattern,
     MatchRecognizeSymbol, ObjectName, RepetitionQuantifier, RowsPerMatch, TableFactor, VisitorMut,
 };
+use keystead_sql_exec::data::instants;
 use keystead_stream::{Error, Result};
 use std::ops::ControlFlow;
 
@@ -62,7 +65,7 @@ pub(super) fn plan(scope: &mut Scope<'_>, factor: TableFactor) -> Result<Logical
             continue;
         }
         let variable = &mut variables[references.variable(&definition.symbol)?];
-        let (condition, ty) = references.expression(definition.definition)?;
+        let (condition, ty, _) = references.expression(definition.definition)?;
         if ty != SqlType::Boolean || variable.define.replace(condition).is_some() {
             let cause = format!("`{}` needs one definition, and that must be a condition", variable.name);
             return Err(invalid(cause).at(Name::from(&definition.symbol).location()));
@@ -71,11 +74,13 @@ pub(super) fn plan(scope: &mut Scope<'_>, factor: TableFactor) -> Result<Logical
     let mut columns: Vec<Column> =
         keys.iter().map(|key| Column::new(&input_columns[*key].name, input_columns[*key].ty.clone())).collect();
     let (mut values, mut rowtime) = (Vec::new(), Vec::new());
+    let mut marks = Vec::from_iter(keys.iter().flat_map(|key| instants::marks(input.schema().field(*key).data_type())));
     for measure in measures {
         if matches!(&measure.expr, ast::Expr::Function(call) if upper_name(&call.name) == "MATCH_ROWTIME") {
             rowtime.push(values.len());
         }
-        let (value, ty) = references.expression(measure.expr)?;
+        let (value, ty, marked) = references.expression(measure.expr)?;
+        marks.extend(instants::marks(&marked));
         values.push(value);
         columns.push(Column::new(measure.alias.value, ty));
     }
@@ -85,9 +90,10 @@ pub(super) fn plan(scope: &mut Scope<'_>, factor: TableFactor) -> Result<Logical
         Some(AfterMatchSkip::ToFirst(name)) => Skip::ToFirst(references.variable(name)?),
         Some(AfterMatchSkip::ToLast(name)) => Skip::ToLast(references.variable(name)?),
     };
-    let References { computed, found: references, .. } = references;
+    let References { computed, found, .. } = references;
+    let references = found.into_iter().map(|(reference, ty, _)| (reference, ty)).collect();
     let spec = Match { keys, by_arrival: false, order, pattern: variables, within, skip, references, measures: values };
-    Relation::plan(Kind::Match(Pattern { computed, time, spec, rowtime }), Some(input), None, &columns)
+    Relation::plan(Kind::Match(Pattern { computed, time, spec, rowtime, marks }), Some(input), None, &columns)
         .map_err(explain_error)
 }
 
@@ -146,6 +152,9 @@ fn flatten(pattern: MatchRecognizePattern, variables: &mut Vec<Variable>) -> Res
     Err(invalid(format!("the variable `{}` {problem}", name.value)).at(Name::from(&name).location()))
 }
 
+/// A value of the matched rows, its type, and that type with its instants.
+type Found = (Reference, SqlType, DataType);
+
 struct References<'a, 's> {
     scope: &'a mut Scope<'s>,
     schema: DFSchema,
@@ -154,7 +163,7 @@ struct References<'a, 's> {
     names: Vec<String>,
     time: usize,
     computed: Vec<Expr>,
-    found: Vec<(Reference, SqlType)>,
+    found: Vec<Found>,
 }
 
 impl VisitorMut for References<'_, '_> {
@@ -167,10 +176,14 @@ impl VisitorMut for References<'_, '_> {
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
         match self.reference(expr) {
             Ok(Some(reference)) => {
-                let index = self.found.iter().position(|known| *known == reference).unwrap_or_else(|| {
-                    self.found.push(reference);
-                    self.found.len() - 1
-                });
+                let index = self
+                    .found
+                    .iter()
+                    .position(|known| (&known.0, &known.1) == (&reference.0, &reference.1))
+                    .unwrap_or_else(|| {
+                        self.found.push(reference);
+                        self.found.len() - 1
+                    });
                 *expr = ast::Expr::Identifier(Ident::with_quote('`', format!("${index}")));
                 ControlFlow::Continue(())
             }
@@ -189,18 +202,20 @@ impl References<'_, '_> {
     }
 
     /// Plans a condition or measure over the references.
-    fn expression(&mut self, mut expr: ast::Expr) -> Result<(Expr, SqlType)> {
+    fn expression(&mut self, mut expr: ast::Expr) -> Result<(Expr, SqlType, DataType)> {
         visit(&mut expr, self)?;
-        let types: Vec<SqlType> = self.found.iter().map(|(_, ty)| ty.clone()).collect();
+        let types: Vec<SqlType> = self.found.iter().map(|(_, ty, _)| ty.clone()).collect();
         let columns: Vec<Column> =
             types.iter().enumerate().map(|(index, ty)| Column::new(format!("${index}"), ty.clone())).collect();
-        let expr = self.scope.expression(expr, &DFSchema::try_from(arrow::schema(&columns)).map_err(explain_error)?)?;
+        let marked = Vec::from_iter(self.found.iter().map(|(_, ty, marked)| instants::like(&ty.to_arrow(), marked)));
+        let schema = DFSchema::try_from(nullable_schema(&columns, &marked)).map_err(explain_error)?;
+        let (expr, marked) = self.scope.typed(expr, &schema)?;
         let ty = expr.ty(&types);
-        Ok((expr, ty))
+        Ok((expr, ty, marked))
     }
 
     /// What `expr` takes from the matched rows, if it is a column, a navigation or an aggregate.
-    fn reference(&mut self, expr: &mut ast::Expr) -> Result<Option<(Reference, SqlType)>> {
+    fn reference(&mut self, expr: &mut ast::Expr) -> Result<Option<Found>> {
         let call = match expr {
             ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => {
                 return self.navigation(Reference::Last, expr.clone(), 0).map(Some);
@@ -223,7 +238,10 @@ impl References<'_, '_> {
                 self.navigation(if name == "FIRST" { Reference::First } else { Reference::Last }, value, offset)
                     .map(Some)
             }
-            "MATCH_ROWTIME" => Ok(Some((Reference::Last(None, self.time, 0), self.types[self.time].clone()))),
+            "MATCH_ROWTIME" => {
+                let marked = self.schema.field(self.time).data_type().clone();
+                Ok(Some((Reference::Last(None, self.time, 0), self.types[self.time].clone(), marked)))
+            }
             "MATCH_PROCTIME" => {
                 call.name = ObjectName::from(vec![Ident::new("PROCTIME")]);
                 Ok(None)
@@ -243,14 +261,14 @@ impl References<'_, '_> {
         reference: fn(Option<usize>, usize, usize) -> Reference,
         mut value: ast::Expr,
         offset: usize,
-    ) -> Result<(Reference, SqlType)> {
+    ) -> Result<Found> {
         let variable = self.strip_variable(&mut value, None)?;
-        let value = self.scope.expression(value, &self.schema)?;
+        let (value, marked) = self.scope.typed(value, &self.schema)?;
         let column = self.column(value);
-        Ok((reference(variable, column, offset), self.types[column].clone()))
+        Ok((reference(variable, column, offset), self.types[column].clone(), marked))
     }
 
-    fn aggregate(&mut self, mut call: ast::Function) -> Result<(Reference, SqlType)> {
+    fn aggregate(&mut self, mut call: ast::Function) -> Result<Found> {
         let mut variable = None;
         if let FunctionArguments::List(list) = &mut call.args
             && let [FunctionArg::Unnamed(argument)] = list.args.as_mut_slice()
@@ -268,9 +286,10 @@ impl References<'_, '_> {
             return Err(invalid("MATCH_RECOGNIZE does not support this aggregate"));
         };
         let schema = self.schema.clone();
-        let ty = SqlType::from_arrow(typed.schema.field(0).data_type())?;
+        let marked = typed.schema.field(0).data_type().clone();
+        let ty = SqlType::from_arrow(&marked)?;
         let mut column = |value: &df::Expr| Ok(self.column(environment.expression(value.clone(), &schema)?));
-        Ok((Reference::Aggregate(variable, aggregate_call(&typed.aggr_expr[0], ty.clone(), &mut column)?), ty))
+        Ok((Reference::Aggregate(variable, aggregate_call(&typed.aggr_expr[0], ty.clone(), &mut column)?), ty, marked))
     }
 
     /// Removes the variable before each column of an expression over one row, and returns it.

@@ -11,6 +11,7 @@ use crate::data::{Column, SqlType, Value};
 use crate::expr::{self, rewrite};
 use crate::plan::Window;
 use crate::syntax::{INPUT, KEYS, Name, Query, invalid, refuse, unknown};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{self, DFSchema, TableReference};
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::logical_expr::{ExprSchemable, LogicalPlan, LogicalPlanBuilder};
@@ -88,7 +89,11 @@ impl FlinkRelations {
 
 impl Scope<'_> {
     pub(super) fn expression(&mut self, expr: Expr, schema: &DFSchema) -> Result<expr::Expr> {
-        self.environment.expression(self.context.sql_to_expr(expr, schema).map_err(explain_error)?, schema)
+        Ok(self.typed(expr, schema)?.0)
+    }
+
+    pub(super) fn typed(&mut self, expr: Expr, schema: &DFSchema) -> Result<(expr::Expr, DataType)> {
+        self.environment.typed(self.context.sql_to_expr(expr, schema).map_err(explain_error)?, schema)
     }
 
     /// The position of the column that `expr` must be.
@@ -200,7 +205,7 @@ impl Scope<'_> {
         let array = arrays.pop().filter(|_| arrays.is_empty()).ok_or_else(|| invalid("UNNEST takes one array"))?;
         let array = self.context.sql_to_expr(array, &DFSchema::empty()).map_err(explain_error)?;
         let mut columns = match SqlType::from_arrow(&array.get_type(&DFSchema::empty()).map_err(explain_error)?)? {
-            SqlType::Array(element) => match *element {
+            SqlType::Array(element) | SqlType::Multiset(element) => match *element {
                 SqlType::Row(fields) => fields,
                 element => vec![Column::new("EXPR$0", element)],
             },

@@ -9,6 +9,7 @@ use super::source::StreamSource;
 use super::using;
 use super::workers::lateral;
 use super::{Parameter, Tables, optimize};
+use crate::catalog::databases::key_of;
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
 use crate::expr::rewrite::postgres::may_have_retyped_cast;
@@ -38,6 +39,8 @@ pub(super) struct Resolver<'a> {
     pub(super) expanding: Vec<String>,
     /// The size of the statement's queries so far.
     total: Size,
+    /// The types of the last result, with their instants.
+    pub(super) result: Vec<DataType>,
 }
 
 #[derive(Clone)]
@@ -63,7 +66,15 @@ impl TableSource for ViewSource {
 
 impl<'a> Resolver<'a> {
     pub(super) fn new(environment: &'a Arc<Environment>, catalog: &'a Catalog, tables: &'a Tables) -> Self {
-        Resolver { environment, catalog, tables, known: BTreeMap::new(), expanding: Vec::new(), total: Size::default() }
+        Resolver {
+            environment,
+            catalog,
+            tables,
+            known: BTreeMap::new(),
+            expanding: Vec::new(),
+            total: Size::default(),
+            result: Vec::new(),
+        }
     }
 
     pub(super) fn logical(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<LogicalPlan> {
@@ -81,7 +92,7 @@ impl<'a> Resolver<'a> {
         parameters: &[Parameter],
     ) -> Result<(usize, Vec<Column>)> {
         let plan = self.logical(query, Some(parameters))?;
-        let lowered = self.environment.analyze(plan).and_then(|plan| {
+        let lowered = self.analyze(plan).and_then(|plan| {
             let names = column_names(&plan);
             let node = graph.lower_query(&optimize::optimize(plan, self.environment.has_first_rules)?)?;
             let columns = graph.columns(node).iter().zip(names).map(|(column, name)| Column { name, ..column.clone() });
@@ -93,7 +104,13 @@ impl<'a> Resolver<'a> {
     /// The columns of a query's result.
     pub(super) fn columns(&mut self, query: &Query) -> Result<Vec<Column>> {
         let plan = self.logical(query, Some(&[]))?;
-        self.environment.analyze(plan).and_then(|plan| columns(&plan)).map_err(|error| query.locate(error))
+        self.analyze(plan).and_then(|plan| columns(&plan)).map_err(|error| query.locate(error))
+    }
+
+    fn analyze(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let plan = self.environment.analyze(plan)?;
+        self.result = plan.schema().fields().iter().map(|field| field.data_type().clone()).collect();
+        Ok(plan)
     }
 
     fn expand(&mut self, query: &Query, parameters: Option<&[Parameter]>) -> Result<(LogicalPlan, Size, usize)> {
@@ -118,8 +135,8 @@ impl<'a> Resolver<'a> {
             return Err(error);
         }
         let prefix = FunctionKind::Table.key("");
-        let may_unnest = !self.environment.is_streaming
-            && self.environment.state.scalar_functions().keys().any(|name| name.starts_with(&prefix));
+        let has_table_functions = || self.environment.state.scalar_functions().keys().any(|it| it.starts_with(&prefix));
+        let may_unnest = !self.environment.is_streaming && (query.has_word("UNNEST") || has_table_functions());
         if may_unnest {
             relations.push(Arc::new(lateral::BatchTables(Arc::clone(self.environment))));
         }
@@ -129,18 +146,27 @@ impl<'a> Resolver<'a> {
             let plan = plan.map_err(|error| query.locate(suggest_function(self.environment, explain_error(error))))?;
             crate::budget::admit_plan(&plan).map(|()| plan).map_err(explain_error)
         };
-        let with_named_keys =
-            |tree| plan_of(using::with_named_keys(tree, &provider).map_err(|error| query.locate(error))?);
+        let with_names = |spells_out| {
+            plan_of(using::with_named_keys(tree.clone(), &provider, spells_out).map_err(|error| query.locate(error))?)
+        };
         let plan = match (self.environment.has_first_rules, has_using) {
-            (true, _) => plan_of(tree)?,
-            (false, true) => with_named_keys(tree)?,
-            (false, false) => match plan_of(tree.clone())? {
-                plan if using::skips_ambiguous_name(&plan) => with_named_keys(tree)?,
-                plan => plan,
+            (true, _) => plan_of(tree.clone()),
+            (false, true) => with_names(false),
+            (false, false) => match plan_of(tree.clone()) {
+                Ok(plan) if using::skips_ambiguous_name(&plan) => with_names(false),
+                other => other,
             },
         };
+        let plan =
+            plan.or_else(|error| if using::may_be_spelled_out(&error) { with_names(true) } else { Err(error) })?;
+        let plan =
+            super::subqueries::standardize(plan, self.environment).map_err(|it| query.locate(explain_error(it)))?;
         Ok((
-            if may_unnest { lateral::unnest_all(plan).map_err(|error| query.locate(error))? } else { plan },
+            if may_unnest {
+                lateral::unnest_all(plan, &self.environment.functions).map_err(|error| query.locate(error))?
+            } else {
+                plan
+            },
             size,
             views,
         ))
@@ -149,11 +175,13 @@ impl<'a> Resolver<'a> {
     /// A batch query has one source for each name, so a hint must not change what it reads.
     fn check_hint(&self, query: &Query, name: &ast::ObjectName) -> ControlFlow<Error> {
         let Some(table) = name.0.last().and_then(|part| part.as_ident()) else { return ControlFlow::Continue(()) };
-        let declared = |option: &str| match self.catalog.entries.get(&table.value) {
+        let parts = Vec::from_iter(name.0.iter().filter_map(|part| Some(part.as_ident()?.value.clone())));
+        let key = key_of(&parts).unwrap_or_else(|| table.value.clone());
+        let declared = |option: &str| match self.catalog.entries.get(&key) {
             Some(Entry::Table(entry)) => entry.table.options.get(option),
             _ => None,
         };
-        let current = |option: &str| declared(option).or((option == "map").then_some(&table.value));
+        let current = |option: &str| declared(option).or((option == "map").then_some(&key));
         let changes = |(option, value): &&(String, String)| {
             MAP_OPTIONS.contains(&option.as_str()) && current(option) != Some(value)
         };
@@ -195,7 +223,7 @@ impl<'a> Resolver<'a> {
                 "declare the map as a table with the keystead connector, and use a lookup join",
             )),
             Some(Entry::View(view) | Entry::MaterializedView(view)) => {
-                self.view(parts.last().unwrap_or(&name.text), view)
+                self.view(&key_of(parts).unwrap_or_default(), view)
             }
             None => {
                 let others: Vec<String> = self.tables.keys().map(|parts| parts.join(".")).collect();

@@ -5,8 +5,10 @@ use crate::plan::{Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
 use crate::tables::writers::Writers;
 use crate::tables::{changelog, upgrades};
+use keystead_sql_exec::plan::zones;
 use keystead_stream::Result;
 use keystead_stream::engine::ErrorPolicy;
+use keystead_stream::engine::windows::Zone;
 use std::collections::BTreeMap;
 
 const STATE_TTL: &str = "table.exec.state.ttl";
@@ -85,6 +87,11 @@ impl Settings {
         }
     }
 
+    /// The session's time zone, unless it is UTC.
+    pub(crate) fn zone(&self) -> Option<Zone> {
+        Zone::named(self.written.get(TIME_ZONE)?).filter(|zone| *zone != Zone::UTC)
+    }
+
     /// Whether an `INSERT` reads the grid once.
     pub(crate) fn is_batch(&self) -> bool {
         self.written.get(MODE).is_some_and(|mode| mode == "batch")
@@ -121,8 +128,12 @@ impl Settings {
                 self.written.insert(ON_ERROR, value.to_owned());
             }
             NAME => self.name = Some(value.to_owned()).filter(|name| !name.is_empty()),
-            TIME_ZONE if ["UTC", "GMT", "Etc/UTC", "Z"].contains(&value) => {}
-            TIME_ZONE => return Err(bad("the only time zone is 'UTC'")),
+            TIME_ZONE => {
+                let zone = if value == "default" { Some(Zone::UTC) } else { Zone::named(value) };
+                let zone =
+                    zone.ok_or_else(|| bad("use a name such as 'Europe/Berlin', or an offset such as 'GMT+05:30'"))?;
+                self.written.insert(TIME_ZONE, if zone == Zone::UTC { "UTC" } else { value }.to_owned());
+            }
             MODE if ["streaming", "batch"].contains(&&*value.to_lowercase()) => {
                 self.written.insert(MODE, value.to_lowercase());
             }
@@ -155,6 +166,7 @@ impl Settings {
     pub(super) fn plan(&self, mut nodes: Vec<Node>) -> Plan {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         for node in &mut nodes {
+            zones::tidy(&mut node.op);
             if let (Op::Scan(Scan { table, .. }), false) = (&mut node.op, self.skips_arrays) {
                 upgrades::add_array_option(table);
             }
@@ -179,7 +191,7 @@ impl Settings {
             (CDC_DUPLICATES, written(CDC_DUPLICATES, "true")),
             (IDLE_TIMEOUT, written(IDLE_TIMEOUT, "0")),
             (STATE_TTL, written(STATE_TTL, "0")),
-            (TIME_ZONE, "UTC"),
+            (TIME_ZONE, written(TIME_ZONE, "UTC")),
         ];
         settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
     }

@@ -10,6 +10,8 @@
 //! | `MAP[k, v]` | `MAP(k, v)` |
 //! | `CAST(x AS ROW<...>)` | `CAST(x AS marker)` |
 //! | `pg_catalog.f(x)`, `x::pg_catalog.t` | `f(x)`, `x::t` |
+//! | `TRIM(BOTH FROM s)`, `LATERAL UNNEST(a)`, `FINAL LAST(x)` | `TRIM(BOTH s)`, `UNNEST(a)`, `LAST(x)` |
+//! | `VALUES 1, 2` | `VALUES (1), (2)` |
 //! | `?` | `$1`, `$2`, ... |
 
 use super::cursor::Cursor;
@@ -37,6 +39,7 @@ enum Inside {
     Call,
     Process,
     Cast,
+    Trim,
     Map,
     Match,
     Pattern,
@@ -70,6 +73,7 @@ pub(super) fn translate(lexemes: &[Lexeme], anonymous: &mut usize) -> Result<Tra
                 out.parameter(name, lexeme.span, anonymous)?
             }
             Token::Word(_) => out.word(lexeme, previous, &mut cursor)?,
+            Token::NationalStringLiteral(text) => out.push(Token::SingleQuotedString(text.clone()), lexeme.span),
             token => out.push(token.clone(), lexeme.span),
         }
     }
@@ -97,6 +101,7 @@ impl Translated {
             _ if self.inside() == Inside::Pattern => Inside::Pattern,
             _ if after(&["TUMBLE", "HOP", "CUMULATE", "SESSION"]) => Inside::Window,
             _ if after(&["CAST", "TRY_CAST"]) => Inside::Cast,
+            _ if after(&["TRIM"]) => Inside::Trim,
             _ if after(&["MATCH_RECOGNIZE"]) => Inside::Match,
             _ if after(&["PATTERN"]) && self.inside() == Inside::Match => Inside::Pattern,
             _ if !after(&[
@@ -120,6 +125,13 @@ impl Translated {
             (Some(Token::Word(_)), Some(Token::LParen), Some(Token::Word(word))) => word.keyword == Keyword::TABLE,
             _ => false,
         }
+    }
+
+    /// Whether the open `TRIM` has no characters so far.
+    fn has_only_side(&self) -> bool {
+        let is_side = |word: Keyword| matches!(word, Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING);
+        let mut inside = self.open.last().into_iter().flat_map(|(_, start)| &self.tokens[start + 1..]);
+        inside.all(|part| matches!(&part.token, Token::Word(word) if is_side(word.keyword)))
     }
 
     fn close(&mut self, lexeme: &Lexeme, cursor: &Cursor<'_>) {
@@ -166,6 +178,9 @@ impl Translated {
         let names_builtin = cursor.rest.get(2).is_some_and(|next| next.token == Token::LParen)
             || previous.is_some_and(|last| last.token == Token::DoubleColon || last.is("AS"));
         let follows = |tokens: &[Token]| previous.is_some_and(|last| tokens.contains(&last.token));
+        let rest = cursor.rest;
+        let calls =
+            |names: &[&str]| matches!(rest, [name, next, ..] if name.is_any(names) && next.token == Token::LParen);
         let is_table_argument = lexeme.is("TABLE")
             && follows(&[Token::LParen, Token::RArrow])
             && (names_table || cursor.peek() == Some(&Token::LParen))
@@ -204,11 +219,23 @@ impl Translated {
                     self.push(keyword("LAST"), span);
                 }
             }
+            Inside::Trim if lexeme.is("FROM") && self.has_only_side() => {}
+            Inside::Match
+                if lexeme.is_any(&["FINAL", "RUNNING"])
+                    && calls(&["FIRST", "LAST", "COUNT", "SUM", "AVG", "MIN", "MAX"]) => {}
+            _ if lexeme.is("LATERAL") && calls(&["UNNEST"]) => {}
+            _ if lexeme.is("VALUES") && (previous.is_none() || follows(&[Token::LParen])) => {
+                self.push(lexeme.token.clone(), span);
+                while let Some(constant @ (Token::Number(..) | Token::SingleQuotedString(_))) = cursor.peek() {
+                    self.extend([Token::LParen, constant.clone(), Token::RParen], cursor.take(1)[0].span);
+                    self.extend(cursor.eat_token(&Token::Comma).then_some(Token::Comma), span);
+                }
+            }
             Inside::Cast if lexeme.is("AS") => {
                 self.push(lexeme.token.clone(), span);
                 let ty = Cursor::new("", cursor.rest).take_until(|_| false);
-                if ty.iter().any(|part| part.is_any(&["ROW", "MAP", "ARRAY", "LOCAL", "NULL"])) {
-                    let marker = type_marker(&types::parse(cursor)?.0);
+                if ty.iter().any(|part| part.is_any(&["ROW", "MAP", "MULTISET", "ARRAY", "LOCAL", "NULL"])) {
+                    let marker = types::parse(cursor).map(|(ty, _, mask)| type_marker(&ty, &mask))?;
                     self.push(Token::make_word(&marker, None), span);
                 }
             }

@@ -125,3 +125,42 @@ SELECT above, other FROM compared ORDER BY x
 
 CREATE MATERIALIZED VIEW placed AS SELECT x, list_position(l, 0, 1) AS place FROM lists
 -- => ARRAY_POSITION cannot be applied
+
+CREATE TABLE z (id INT PRIMARY KEY, l TIMESTAMPTZ, p TIMESTAMP); CREATE MATERIALIZED VIEW z_last AS SELECT MAX(l) AS l FROM z;
+SET 'table.local-time-zone' = 'Europe/Berlin';
+INSERT INTO z VALUES (1, '2025-07-01 00:30:00', '2025-07-01 00:30:00'), (2, '2025-07-01 12:00:00+00', TO_TIMESTAMP_LTZ(0, 0));
+INSERT INTO z SELECT 3, p, l FROM z WHERE id = 2; UPDATE z SET p = l + INTERVAL '1' HOUR WHERE l = '2025-07-01 00:30:00';
+CREATE MATERIALIZED VIEW z_hours AS SELECT id, HOUR(l) AS h FROM z; CREATE TABLE z_copy AS SELECT l, p FROM z WHERE id = 1;
+RESET 'table.local-time-zone'; SELECT HOUR(l), HOUR(p) FROM z ORDER BY id
+-- => [[22,1],[12,1],[0,14]]
+
+INSERT INTO z (id, l) VALUES (4, '2025-07-01 20:00:00'); FLUSH; SELECT h, HOUR(l), HOUR(p) FROM z_hours, z_copy WHERE id = 4
+-- => [[22,22,1]]
+
+SET 'table.local-time-zone' = 'Europe/Berlin'; SELECT x FROM z, UNNEST(ARRAY[l]) AS u (x) WHERE id = 4
+-- => [["2025-07-01 22:00:00
+
+SET 'table.local-time-zone' = 'Europe/Berlin'; SELECT HOUR(l), date_part('hour', l), to_char(l, 'HH24'), HOUR(date_trunc('day', l)) FROM z_last
+-- => [[22,22,"22",0]]
+
+SET 'table.local-time-zone' = 'Europe/Berlin';
+SELECT COUNT(*), HOUR(MAX(l)), FLOOR(l TO DAY) FROM z WHERE l >= DATE '2025-07-01' GROUP BY FLOOR(l TO DAY)
+-- => [[3,22,"2025-07-01 00:00:00
+
+SET 'table.local-time-zone' = 'Europe/Berlin'; SELECT HOUR(ANY_VALUE(l)), HOUR(ARRAY_AGG(l)[1]) FROM z WHERE l IN (SELECT p FROM z WHERE id = 3)
+-- => [[14,14]]
+
+SET 'table.local-time-zone' = 'Europe/Berlin'; DELETE FROM z WHERE HOUR(l) = 22 RETURNING id, l
+-- => [[4,"2025-07-01 22:00:00
+
+CREATE TABLE z_sink (id INT PRIMARY KEY NOT ENFORCED, p TIMESTAMP) WITH ('connector' = 'keystead'); ALTER TABLE z_sink ADD l TIMESTAMP_LTZ;
+SET 'table.local-time-zone' = 'Europe/Berlin'; INSERT INTO z_sink SELECT id, l, p FROM z; FLUSH;
+RESET 'table.local-time-zone'; SELECT HOUR(p), HOUR(l) FROM z_sink WHERE id = 1
+-- => [[0,23]]
+
+SET 'table.local-time-zone' = 'Europe/Berlin'; SUBSCRIBE z
+-- => does not convert `l`
+
+CREATE TABLE z_source (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '1'); CREATE MATERIALIZED VIEW z_once AS SELECT n FROM z_source;
+SET 'table.local-time-zone' = 'Europe/Berlin'; SELECT * FROM z_once, z_source
+-- => computed again in another time zone

@@ -12,6 +12,7 @@ use super::{Built, RowOperator};
 use crate::functions::Functions;
 use crate::plan::{self, JoinKind, Op, Plan};
 use keystead_stream::engine::join::{IntervalJoin, IntervalSpec, JoinType};
+use keystead_stream::engine::windows::Zone;
 use keystead_stream::{Error, ErrorKind, Result};
 use regular::RegularJoin;
 use rows::Rows;
@@ -40,13 +41,14 @@ pub(crate) fn build(plan: &Plan, node: usize, functions: &Functions) -> Result<B
     let inputs = [&plan.nodes[left], &plan.nodes[right]];
     let (rows, updating) = (Rows::new(join, inputs, functions)?, inputs.map(|input| input.updating));
     let join_type = rows.join_type;
+    let zone = if join.kind == JoinKind::Regular { Zone::UTC } else { plan::zones::of_time(plan, node)? };
     let timed = |lower, upper, ends: Option<[usize; 2]>, rows: Rows| -> Result<Create> {
         if updating.contains(&true) {
             let remedy = "join insert-only inputs, or cast the time columns to TIMESTAMP for a regular join";
             return refuse("an interval or window join of an updating input is not supported", remedy);
         }
         let spec = IntervalSpec { join_type, lower, upper, keeps_left_time: true };
-        Ok(Arc::new(move || Box::new(TimedJoin { join: IntervalJoin::new(spec), ends, rows: rows.clone() })))
+        Ok(Arc::new(move || Box::new(TimedJoin { join: IntervalJoin::new(spec), ends, zone, rows: rows.clone() })))
     };
     let (states, create): (_, Create) = match join.kind {
         JoinKind::Regular => {

@@ -5,6 +5,7 @@ use super::INCLUSIVE_LAG;
 use super::rows::Rows;
 use crate::operators::{Change, Changes, RowOperator};
 use keystead_stream::engine::join::{IntervalJoin, Pairing, Side};
+use keystead_stream::engine::windows::Zone;
 use keystead_stream::engine::{Context, Kind, Timer};
 use keystead_stream::{Error, Result, Timestamp};
 use std::time::Duration;
@@ -13,6 +14,8 @@ pub(super) struct TimedJoin {
     pub(super) join: IntervalJoin,
     /// For a window join: the columns with the window's end, by side.
     pub(super) ends: Option<[usize; 2]>,
+    /// That of those ends.
+    pub(super) zone: Zone,
     pub(super) rows: Rows,
 }
 
@@ -38,7 +41,8 @@ impl RowOperator for TimedJoin {
         let (time, is_late) = match self.ends {
             Some(ends) => {
                 let end = change.row[ends[input]].event_time().ok_or_else(|| Error::failed("window_end is NULL"))?;
-                (end.previous(), end.previous() <= change.watermark)
+                let last = Timestamp(self.zone.last_before(end.0));
+                (last, last <= change.watermark)
             }
             // Flink joins late rows too, so only those are dropped whose partners may be gone.
             None => (change.time, change.time < cx.watermark()),

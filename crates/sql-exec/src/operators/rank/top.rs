@@ -11,6 +11,7 @@ use crate::operators::{Built, Change, Changes, Input, Replay, RowOperator, adds,
 use crate::plan::{Rank, RankOrder};
 use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt};
+use keystead_stream::engine::windows::Zone;
 use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer, varint};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ struct Shape {
     rank: Rank,
     is_updating: bool,
     later_wins: bool,
+    zone: Zone,
     width: usize,
     unique_key: Option<Vec<usize>>,
 }
@@ -34,6 +36,7 @@ pub(super) fn build(rank: &Rank, input: &Input, unique_key: Option<&[usize]>) ->
         rank: rank.clone(),
         is_updating: input.is_updating,
         later_wins: input.later_wins,
+        zone: if rank.window.is_some() { input.zone.clone()? } else { Zone::UTC },
         width: input.types.len(),
         unique_key,
     };
@@ -202,13 +205,14 @@ impl RowOperator for Top {
         let (shape, key, mut tag, mut closes) = (&*self.shape, &mut self.key, Key::from_slice(&[CLOSE]), None);
         if let Some((start, end)) = shape.rank.window {
             let (start, end) = (window_bound(&change.row[start])?, window_bound(&change.row[end])?);
-            if end - 1 <= change.watermark.0 {
+            let last = shape.zone.last_before(end);
+            if last <= change.watermark.0 {
                 cx.count_late();
                 return Ok(());
             }
             tag.extend_from_slice(&time_key(end));
             tag.extend_from_slice(&time_key(start));
-            closes = Some(Timestamp(end - 1));
+            closes = Some(Timestamp(last));
         }
         key.clear();
         if let RankOrder::Columns(order) = &shape.rank.order {

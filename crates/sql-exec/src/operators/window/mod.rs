@@ -8,10 +8,11 @@ pub(super) use pane::conversion;
 pub(super) use sessions::{ROWS as SESSION_ROWS, build_assigner};
 
 use super::calls::Calls;
-use super::{Built, Input};
+use super::{Built, Changes, Input};
+use crate::data::Value;
 use crate::functions::Functions;
 use crate::plan::{Window, WindowGroup, Windowing};
-use keystead_stream::engine::windows::Grid;
+use keystead_stream::engine::windows::{Grid, Zone};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use slices::Slicing;
 
@@ -42,7 +43,8 @@ pub(super) fn build(group: &WindowGroup, input: &Input, functions: &Functions) -
         }
     };
     let (signature, width) = (format!("{windows} {}", calls.signature()), group.keys.len() + calls.list.len() + 3);
-    input.built("slices", &group.keys, &signature, move || slices::Slices::new(slicing, calls.clone(), width))
+    let zone = input.zone.clone()?;
+    input.built("slices", &group.keys, &signature, move || slices::Slices::new(slicing, zone, calls.clone(), width))
 }
 
 fn span(millis: i64) -> Result<i64> {
@@ -51,6 +53,15 @@ fn span(millis: i64) -> Result<i64> {
     }
     Err(Error::new(ErrorKind::Invalid, format!("{millis} ms is not a valid length of a window"))
         .with_remedy("use an interval of at least 1 millisecond"))
+}
+
+/// Turns the local `window_time` of the rows from an index on into an instant.
+fn to_instants(zone: Zone, out: &mut Changes, from: usize) {
+    for (_, time, row) in out.rows.iter_mut().skip(from).take_while(|_| zone != Zone::UTC) {
+        *time = Timestamp(zone.last_before(time.0 + 1));
+        row.pop();
+        row.push(Value::timestamp(*time));
+    }
 }
 
 #[inline]

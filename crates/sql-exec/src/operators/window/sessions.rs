@@ -1,14 +1,15 @@
 //! Session windows. Each open session is a pane, stored under its start.
 //!
 //! A row that extends a session does not move its timer: when the timer fires early, it is set again.
+//! As in Flink, gaps are measured in local time.
 
 use super::pane::{PANES, Pane, Panes, bounds, settle};
-use super::{checked_time, span};
+use super::{checked_time, span, to_instants};
 use crate::operators::calls::{Calls, Delta};
 use crate::operators::state::{KeyState, Keyed, Piece, Place, Sorted, damaged, put_counter, time_key, time_of};
 use crate::operators::{Built, Change, Changes, Input, RowOperator, decode};
 use bytes::Bytes;
-use keystead_stream::engine::windows::{Span, merge_sessions};
+use keystead_stream::engine::windows::{Span, Zone, merge_sessions};
 use keystead_stream::engine::{Context, Kind, Scope, TimeDomain, Timer};
 use keystead_stream::{Result, Timestamp};
 use smallvec::SmallVec;
@@ -20,8 +21,10 @@ pub(in crate::operators) const ROWS: u8 = 1;
 pub(super) fn build(gap: i64, keys: &[usize], calls: Arc<Calls>, input: &Input) -> Result<Built> {
     input.require_inserts("SESSION")?;
     let (signature, width) = (calls.signature(), keys.len() + calls.list.len() + 3);
+    let zone = input.zone.clone()?;
     input.built("sessions", keys, &signature, move || Sessions {
         gap,
+        zone,
         calls: calls.clone(),
         width,
         keys: Keyed::new(None),
@@ -34,8 +37,10 @@ pub(super) fn build(gap: i64, keys: &[usize], calls: Arc<Calls>, input: &Input) 
 pub(in crate::operators) fn build_assigner(gap: i64, keys: &[usize], input: &Input) -> Result<Built> {
     input.require_inserts("SESSION")?;
     let (gap, width) = (span(gap)?, input.types.len() + 3);
+    let zone = input.zone.clone()?;
     input.built("session-rows", keys, &input.row_signature(&()), move || Assigner {
         gap,
+        zone,
         calls: Calls::default(),
         width,
         keys: Keyed::new(None),
@@ -47,21 +52,22 @@ fn session_of<'a>(
     sessions: &'a mut Sorted<Pane>,
     calls: &Calls,
     gap: i64,
+    zone: Zone,
     change: &Change<'_>,
     cx: &mut Context<'_>,
 ) -> Result<Option<&'a mut Pane>> {
-    let time = checked_time(change.time)?;
+    let time = zone.local(checked_time(change.time)?);
     let earlier = sessions.through(cx, &time_key(time + gap))?.rev().map(|session| (session.start, session.end));
     let mut touched = SmallVec::<[Span; 2]>::new();
     let (start, end) = merge_sessions((time, time + gap), earlier, |session| touched.push(session));
-    if end - 1 <= change.watermark.0 {
+    if zone.last_before(end) <= change.watermark.0 {
         cx.count_late();
         return Ok(None);
     }
     let key = time_key(start);
     if !matches!(touched[..], [(only, _)] if only == start) {
         if touched.is_empty() && sessions.first(cx)?.is_none_or(|(first, _)| key < *first) {
-            cx.set_timer(TimeDomain::Event, change.scope, Timestamp(end - 1), &[]);
+            cx.set_timer(TimeDomain::Event, change.scope, Timestamp(zone.last_before(end)), &[]);
         }
         let mut merged = Pane::new(start, end, calls.initial());
         for (start, _) in touched.iter().rev() {
@@ -75,19 +81,23 @@ fn session_of<'a>(
 }
 
 /// The first session, if the watermark has closed it.
-fn closed<'a>(sessions: &'a mut Sorted<Pane>, cx: &Context<'_>) -> Result<Option<&'a Pane>> {
-    Ok(sessions.first(cx)?.map(|(_, session)| session).filter(|session| session.end - 1 <= cx.watermark().0))
+fn closed<'a>(sessions: &'a mut Sorted<Pane>, zone: Zone, cx: &Context<'_>) -> Result<Option<&'a Pane>> {
+    Ok(sessions
+        .first(cx)?
+        .map(|(_, session)| session)
+        .filter(|session| zone.last_before(session.end) <= cx.watermark().0))
 }
 
-fn wait(sessions: &mut Sorted<Pane>, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<()> {
+fn wait(sessions: &mut Sorted<Pane>, zone: Zone, cx: &mut Context<'_>, scope: Scope<'_>) -> Result<()> {
     if let Some(end) = sessions.first(cx)?.map(|(_, session)| session.end) {
-        cx.set_timer(TimeDomain::Event, scope, Timestamp(end - 1), &[]);
+        cx.set_timer(TimeDomain::Event, scope, Timestamp(zone.last_before(end)), &[]);
     }
     Ok(())
 }
 
 struct Sessions {
     gap: i64,
+    zone: Zone,
     calls: Arc<Calls>,
     width: usize,
     keys: Keyed<Panes>,
@@ -99,9 +109,9 @@ impl RowOperator for Sessions {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
         self.has_new_rows = true;
         let Panes { panes, sets } = self.keys.entry(&(), cx, change.scope, &[])?;
-        let Some(session) = session_of(panes, &self.calls, self.gap, change, cx)? else { return Ok(()) };
+        let Some(session) = session_of(panes, &self.calls, self.gap, self.zone, change, cx)? else { return Ok(()) };
         // No other session can begin with a row of this time.
-        let id = session.any_set().unwrap_or_else(|| time_key(change.time.0));
+        let id = session.any_set().unwrap_or_else(|| time_key(self.zone.local(change.time.0)));
         sets.update(&self.calls, cx, (session, &id), Delta { row: change.row, adds: true }, &mut self.scratch)
     }
 
@@ -113,12 +123,14 @@ impl RowOperator for Sessions {
             return Ok(());
         }
         let Panes { panes, sets } = self.keys.entry(&(), cx, timer.scope(), &[])?;
-        if closed(panes, cx)?.is_some() {
+        let emitted = out.rows.len();
+        if closed(panes, self.zone, cx)?.is_some() {
             let (_, session) = panes.pop_first(cx)?.ok_or_else(damaged)?;
             sets.emit(&self.calls, cx, (timer.scope(), self.width), (&session, false), out)?;
             sets.discard(cx, &session)?;
         }
-        wait(panes, cx, timer.scope())
+        to_instants(self.zone, out, emitted);
+        wait(panes, self.zone, cx, timer.scope())
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
@@ -159,6 +171,7 @@ impl KeyState for Visits {
 
 struct Assigner {
     gap: i64,
+    zone: Zone,
     /// None: its sessions only count their rows.
     calls: Calls,
     width: usize,
@@ -168,8 +181,8 @@ struct Assigner {
 impl RowOperator for Assigner {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
         let Visits { sessions, rows } = self.keys.entry(&(), cx, change.scope, &[])?;
-        if let Some(session) = session_of(sessions, &self.calls, self.gap, change, cx)? {
-            let mut key = time_key(change.time.0);
+        if let Some(session) = session_of(sessions, &self.calls, self.gap, self.zone, change, cx)? {
+            let mut key = time_key(self.zone.local(change.time.0));
             put_counter(&mut key, session.rows);
             session.rows += 1;
             rows.insert(&key, Bytes::copy_from_slice(change.encoded));
@@ -179,7 +192,8 @@ impl RowOperator for Assigner {
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         let Visits { sessions, rows } = self.keys.entry(&(), cx, timer.scope(), &[])?;
-        if let Some((end, bounds)) = closed(sessions, cx)?.map(|session| (session.end, bounds(session))) {
+        let emitted = out.rows.len();
+        if let Some((end, bounds)) = closed(sessions, self.zone, cx)?.map(|session| (session.end, bounds(session))) {
             let mut piece = Piece::default();
             while !piece.is_full() {
                 if rows.first(cx)?.is_none_or(|(key, _)| time_of(key) >= end) {
@@ -193,7 +207,8 @@ impl RowOperator for Assigner {
                 out.push(Kind::Insert, Timestamp(end - 1), row);
             }
         }
-        wait(sessions, cx, timer.scope())
+        to_instants(self.zone, out, emitted);
+        wait(sessions, self.zone, cx, timer.scope())
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {

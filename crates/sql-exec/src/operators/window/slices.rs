@@ -2,12 +2,12 @@
 //!
 //! A key's panes are stored under their end. Its timer is that of the next window of its earliest pane.
 
-use super::checked_time;
 use super::pane::{Pane, Panes, settle};
+use super::{checked_time, to_instants};
 use crate::operators::calls::{Calls, Delta};
-use crate::operators::state::{Key, Keyed, damaged, time_key};
+use crate::operators::state::{Key, Keyed, damaged, time_key, time_of};
 use crate::operators::{Change, Changes, RowOperator, adds, window_bound};
-use keystead_stream::engine::windows::{Grid, PaneGrid};
+use keystead_stream::engine::windows::{Grid, PaneGrid, Zone};
 use keystead_stream::engine::{Context, Scope, TimeDomain, Timer};
 use keystead_stream::{Result, Timestamp};
 use std::sync::Arc;
@@ -21,6 +21,8 @@ pub(super) enum Slicing {
 
 pub(super) struct Slices {
     slicing: Slicing,
+    /// Panes and windows are in its local time. Timers and watermarks are instants.
+    zone: Zone,
     calls: Arc<Calls>,
     width: usize,
     keys: Keyed<Panes>,
@@ -29,8 +31,8 @@ pub(super) struct Slices {
 }
 
 impl Slices {
-    pub(super) fn new(slicing: Slicing, calls: Arc<Calls>, width: usize) -> Self {
-        Slices { slicing, calls, width, keys: Keyed::new(None), has_new_rows: false, scratch: Vec::new() }
+    pub(super) fn new(slicing: Slicing, zone: Zone, calls: Arc<Calls>, width: usize) -> Self {
+        Slices { slicing, zone, calls, width, keys: Keyed::new(None), has_new_rows: false, scratch: Vec::new() }
     }
 
     /// Closes the hopping or tumbling window that ends at `end`.
@@ -50,7 +52,7 @@ impl Slices {
         sets.emit(calls, cx, (scope, self.width), (&window, false), out)?;
         while let Some(start) = panes.first(cx)?.map(|(_, pane)| pane.start) {
             if grid.last_end(start) > end {
-                set_timer(cx, scope, grid.next_end(start.max(end)));
+                set_timer(cx, self.zone, scope, grid.next_end(start.max(end)));
                 break;
             }
             let (_, pane) = panes.pop_first(cx)?.ok_or_else(damaged)?;
@@ -89,7 +91,7 @@ impl Slices {
             }
         }
         if let Some(start) = panes.first(cx)?.map(|(_, pane)| pane.start) {
-            set_timer(cx, scope, grid.next_end(start.max(end)));
+            set_timer(cx, self.zone, scope, grid.next_end(start.max(end)));
         }
         Ok(())
     }
@@ -102,21 +104,23 @@ impl Slices {
             sets.discard(cx, &window)?;
         }
         if let Some(end) = panes.first(cx)?.map(|(_, pane)| pane.end) {
-            set_timer(cx, scope, end);
+            set_timer(cx, self.zone, scope, end);
         }
         Ok(())
     }
 }
 
-fn set_timer(cx: &mut Context<'_>, scope: Scope<'_>, window_end: i64) {
-    cx.set_timer(TimeDomain::Event, scope, Timestamp(window_end - 1), &[]);
+/// Several windows close at once when the clocks go forward, so outside UTC the tag has the end.
+fn set_timer(cx: &mut Context<'_>, zone: Zone, scope: Scope<'_>, window_end: i64) {
+    let tag = if zone == Zone::UTC { Key::new() } else { time_key(window_end) };
+    cx.set_timer(TimeDomain::Event, scope, Timestamp(zone.last_before(window_end)), &tag);
 }
 
 impl RowOperator for Slices {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
         let (start, end, last_end) = match self.slicing {
             Slicing::Assigned(grid, panes) => {
-                let (start, end) = panes.span(panes.number(checked_time(change.time)?));
+                let (start, end) = panes.span(panes.number(self.zone.local(checked_time(change.time)?)));
                 (start, end, grid.last_end(start))
             }
             Slicing::Attached(start, end) => {
@@ -128,7 +132,7 @@ impl RowOperator for Slices {
         if last_end < end {
             return Ok(());
         }
-        if last_end - 1 <= change.watermark.0 {
+        if self.zone.last_before(last_end) <= change.watermark.0 {
             cx.count_late();
             return Ok(());
         }
@@ -138,7 +142,7 @@ impl RowOperator for Slices {
         let (mut id, mut merged) = (time_key(end), None::<Key>);
         match self.slicing {
             Slicing::Attached(..) => id.extend_from_slice(&time_key(start)),
-            Slicing::Assigned(grid, _) if grid.is_cumulating() && end - 1 <= cx.watermark().0 => {
+            Slicing::Assigned(grid, _) if grid.is_cumulating() && self.zone.last_before(end) <= cx.watermark().0 => {
                 sets.forget_fold();
                 merged = panes.seek(cx, &id)?.filter(|(_, pane)| pane.start <= start).map(|(key, _)| key.clone());
             }
@@ -152,10 +156,10 @@ impl RowOperator for Slices {
         }
         if panes.first(cx)?.is_none_or(|(first, _)| id < *first) {
             let first_end = match self.slicing {
-                Slicing::Assigned(grid, _) => grid.next_end(start.max(cx.watermark().0.saturating_add(1))),
+                Slicing::Assigned(grid, _) => grid.next_end(start.max(self.zone.earliest_after(cx.watermark().0))),
                 Slicing::Attached(..) => end,
             };
-            set_timer(cx, change.scope, first_end);
+            set_timer(cx, self.zone, change.scope, first_end);
         }
         let mut pane = Pane::new(start, end, calls.initial());
         sets.update(calls, cx, (&mut pane, &id), delta, &mut self.scratch)?;
@@ -170,12 +174,15 @@ impl RowOperator for Slices {
         if self.keys.tidy(&(), timer, cx)? {
             return Ok(());
         }
-        let (end, scope) = (timer.time.0 + 1, timer.scope());
+        let end = if timer.tag().is_empty() { timer.time.0 + 1 } else { time_of(timer.tag()) };
+        let (scope, emitted) = (timer.scope(), out.rows.len());
         match self.slicing {
             Slicing::Assigned(grid, _) if grid.is_cumulating() => self.close_step(grid, end, scope, cx, out),
             Slicing::Assigned(grid, _) => self.close_hop(grid, end, scope, cx, out),
             Slicing::Attached(..) => self.close_attached(end, scope, cx, out),
-        }
+        }?;
+        to_instants(self.zone, out, emitted);
+        Ok(())
     }
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {

@@ -1,9 +1,10 @@
-//! Java's date patterns, in the US locale and UTC.
+//! Java's date patterns, in the US locale.
 
 mod parser;
 
 pub(super) use parser::Parser;
 
+use super::zones::{self, Zone};
 use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND, write_padded};
 use crate::data::text::quoted;
 use chrono::Datelike;
@@ -65,6 +66,18 @@ fn shortened(name: &str, width: usize) -> &str {
     }
 }
 
+fn write_offset(out: &mut String, minutes: i64, letter: char, width: usize) {
+    out.push_str(if letter == 'z' { "GMT" } else { "" });
+    out.push(if minutes < 0 { '-' } else { '+' });
+    write_padded(out, minutes.abs() / 60, 2);
+    match (letter, width) {
+        ('X' | 'x', 1) if minutes % 60 == 0 => return,
+        ('X' | 'x', 3 | 5) | ('z', _) => out.push(':'),
+        _ => {}
+    }
+    write_padded(out, minutes.abs() % 60, 2);
+}
+
 impl Pattern {
     pub(super) fn new(source: &str, dialect: Dialect) -> Result<Pattern> {
         let (mut parts, mut letters, mut is_quoted) = (Vec::new(), source.chars().peekable(), false);
@@ -99,7 +112,8 @@ impl Pattern {
     }
 
     /// `None` for a time out of range.
-    pub(super) fn format(&self, micros: i64) -> Option<String> {
+    pub(super) fn format(&self, instant: i64, zone: Zone) -> Option<String> {
+        let micros = zones::to_local(zone, instant);
         let (day, time) = (micros.div_euclid(DAY), micros.rem_euclid(DAY));
         let (date, hour, mut out) = (calendar::date(day)?, time / HOUR, String::with_capacity(24));
         // A week starts on Sunday and belongs to the year of its Saturday.
@@ -112,6 +126,10 @@ impl Pattern {
                 }
                 Part::Field(letter, width) => (letter, width),
             };
+            if micros != instant && "XxZz".contains(letter) {
+                write_offset(&mut out, (micros - instant) / MINUTE, letter, width);
+                continue;
+            }
             let word = match (letter, width) {
                 ('M' | 'L', 3..) => Some(shortened(MONTHS[date.month0() as usize], width)),
                 ('E', _) => Some(shortened(WEEKDAYS[date.weekday() as usize], width)),

@@ -3,7 +3,7 @@
 use super::{Dialect, MONTHS, Part, Pattern, WEEKDAYS};
 use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND};
 use crate::data::text::quoted;
-use crate::functions::zones::Zone;
+use crate::functions::zones::{self, Zone};
 use chrono::{Datelike, NaiveDate};
 use keystead_stream::{Error, Result};
 
@@ -47,23 +47,25 @@ impl Parser {
         Ok(Parser { pattern, foreign: foreign.map(|pattern| Box::new(Parser { pattern, foreign: None })) })
     }
 
-    /// The time in a text. As in Flink, text that does not match may still have the standard form.
-    pub(in crate::functions) fn parse(&self, text: &str) -> Result<Option<i64>> {
+    /// The instant in a text, which is by default in `zone`.
+    /// As in Flink, text that does not match may still have the standard form.
+    pub(in crate::functions) fn parse(&self, text: &str, zone: Zone) -> Result<Option<i64>> {
+        let to_instant = |local| zones::to_instants(zone, local)[usize::from(self.pattern.dialect == Dialect::Simple)];
         let read = self.read(text).and_then(|fields| Some((fields.resolve(self.pattern.dialect)?, fields.zone)));
-        let local = match read {
-            Some((local, Some(name))) if self.pattern.dialect == Dialect::Simple => match Zone::in_text(name) {
-                Some(zone) => return Ok(zone.to_utc(local)),
+        let instant = match read {
+            Some((local, Some(name))) if self.pattern.dialect == Dialect::Simple => match zones::in_text(name) {
+                Some(zone) => return Ok(Some(zones::to_instants(zone, local)[1])),
                 // Java would find a time, so "no match" would be wrong.
-                None if Zone::is_javas(name) || text.to_lowercase().contains(" time") => {
+                None if zones::is_javas(name) || text.to_lowercase().contains(" time") => {
                     return Err(Error::failed(format!("the time zone {} is unknown or ambiguous", quoted(name)))
                         .with_remedy("use REPLACE to turn it into an offset such as +05:30"));
                 }
                 None => None,
             },
-            other => other.map(|(local, _)| local),
+            other => other.map(|(local, _)| to_instant(local)),
         };
-        match (local.or_else(|| calendar::parse_timestamp(text.trim_ascii())), &self.foreign) {
-            (None, Some(foreign)) => foreign.parse(text),
+        match (instant.or_else(|| zones::parse_standard(text.trim_ascii(), to_instant)), &self.foreign) {
+            (None, Some(foreign)) => foreign.parse(text, zone),
             (time, _) => Ok(time),
         }
     }
@@ -207,7 +209,7 @@ fn zone<'a>(rest: &mut &'a str, letter: char) -> Option<&'a str> {
     let zone = &rest[..rest.len() - after.len()];
     *rest = after;
     let is_name = digits.is_none() && zone.len() >= 3 && matches!(letter, 'z' | 'Z');
-    (is_name || Zone::in_text(zone).is_some()).then_some(zone)
+    (is_name || zones::in_text(zone).is_some()).then_some(zone)
 }
 
 /// Takes a name in full or abbreviated, and returns its index.

@@ -9,6 +9,7 @@ mod literals;
 pub(crate) mod postgres;
 mod templates;
 mod types;
+pub(crate) mod zones;
 
 pub(crate) use json_syntax::{parse_is_json, parse_json_call};
 pub(crate) use literals::{LITERAL, interval, literal};

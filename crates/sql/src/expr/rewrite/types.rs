@@ -2,18 +2,38 @@
 
 use super::invalid;
 use crate::data::{Column, SqlType};
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ExactNumberInfo, IntervalFields, StructField};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, DataType, ExactNumberInfo, IntervalFields, StructField, TimezoneInfo,
+};
 use keystead_stream::Result;
 
 const MARKER: &str = "keystead_type_";
 
 /// One word that stands for a type, for types that the SQL parser cannot read.
-pub(crate) fn type_marker(ty: &SqlType) -> String {
-    MARKER.to_owned() + &hex::encode(serde_json::to_vec(ty).unwrap_or_default())
+pub(crate) fn type_marker(ty: &SqlType, mask: &str) -> String {
+    MARKER.to_owned() + &hex::encode(serde_json::to_vec(ty).unwrap_or_default()) + "_" + mask
 }
 
 fn marked(word: &str) -> Option<SqlType> {
-    serde_json::from_slice(&hex::decode(word.strip_prefix(MARKER)?).ok()?).ok().filter(SqlType::is_valid)
+    serde_json::from_slice(&hex::decode(word.strip_prefix(MARKER)?.split('_').next()?).ok()?)
+        .ok()
+        .filter(SqlType::is_valid)
+}
+
+/// Which of a type's timestamps are instants.
+pub(super) fn mask(name: &DataType) -> String {
+    match name {
+        DataType::Timestamp(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => "1".to_owned(),
+        DataType::Timestamp(..) | DataType::TimestampNtz(_) => "0".to_owned(),
+        DataType::Array(ArrayElemTypeDef::AngleBracket(it) | ArrayElemTypeDef::SquareBracket(it, _)) => mask(it),
+        DataType::Map(key, value) => mask(key) + &mask(value),
+        DataType::Struct(fields, _) => fields.iter().map(|field| mask(&field.field_type)).collect(),
+        DataType::Custom(word, _) => match word.to_string().to_lowercase().as_str() {
+            "timestamp_ltz" => "1".to_owned(),
+            word => word.strip_prefix(MARKER).and_then(|rest| rest.split('_').nth(1)).unwrap_or_default().to_owned(),
+        },
+        _ => String::new(),
+    }
 }
 
 /// The type with this name.

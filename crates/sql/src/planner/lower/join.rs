@@ -168,7 +168,23 @@ impl Graph {
     ) -> Result<Rel> {
         let appends = !self.is_updating(left.node) && !self.is_updating(right.node);
         let mut kind = JoinKind::Regular;
+        if appends && self.is_second_try {
+            let read = condition.parts.iter().flat_map(Expr::columns).collect::<Vec<_>>();
+            for (side, first) in [(&mut left, 0), (&mut right, condition.left_width)] {
+                let mut own = (0..side.roles.len()).filter(|column| read.contains(&(first + column)));
+                if !own.clone().any(|column| side.roles[column] == Role::EventTime)
+                    && let Some(time) = own.find(|column| matches!(side.roles[*column], Role::JoinedTime(_)))
+                {
+                    *side = self.timed_by(side, time);
+                }
+            }
+        }
         if appends && let Some(window) = take_window(&left, &right, &mut condition) {
+            // Several ends are one instant when the clocks go forward.
+            if let (JoinKind::Window(a, b), Some(_)) = (&window, self.functions.zone()) {
+                let ends = vec![Expr::Column(*a), Expr::Column(condition.left_width + b)];
+                condition.parts.push(Expr::Call("=".to_owned(), ends, SqlType::Boolean));
+            }
             kind = window;
         } else if appends && let Some(interval) = take_interval(&left, &right, Role::EventTime, &mut condition) {
             kind = interval;
@@ -225,7 +241,11 @@ fn joined_roles(left: &Rel, right: &Rel, kind: &JoinKind, join_type: JoinType) -
     let side = |side: &Rel, keeps: bool| -> Vec<Role> {
         side.roles.iter().map(|role| if keeps { *role } else { role.untimed() }).collect()
     };
-    [side(left, left_keeps), side(right, right_keeps)].concat()
+    let joined = |(role, kept): (&Role, Role)| match (kind, role) {
+        (JoinKind::Interval(lower, _), Role::EventTime) if has_right => Role::JoinedTime(lower.min(&0).unsigned_abs()),
+        _ => kept,
+    };
+    side(left, left_keeps).into_iter().chain(right.roles.iter().zip(side(right, right_keeps)).map(joined)).collect()
 }
 
 /// Finds equalities of both bounds of a window, and removes that of the ends.

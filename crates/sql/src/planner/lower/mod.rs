@@ -12,7 +12,10 @@ mod properties;
 mod prune;
 mod rank;
 mod seeds;
+mod sorted;
+mod stamps;
 mod time;
+mod watermarks;
 
 pub(super) use aggregate::aggregate_call;
 pub(super) use graph::Graph;
@@ -27,6 +30,8 @@ use crate::tables;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{self as df, Distinct, LogicalPlan};
 use graph::{Rel, Role};
+use keystead_sql_exec::data::instants;
+use keystead_sql_exec::plan::zones;
 use keystead_stream::Result;
 
 impl Graph {
@@ -51,7 +56,7 @@ impl Graph {
                 let all: Vec<usize> = (0..input.roles.len()).collect();
                 Ok(self.group(&input, &all, Vec::new()))
             }
-            LogicalPlan::Window(window) => self.over(window),
+            LogicalPlan::Window(window) => self.over(window, None),
             LogicalPlan::Sort(sort) => self.sort(sort),
             LogicalPlan::Limit(limit) => self.limit(limit),
             LogicalPlan::Join(join) => self.join(join),
@@ -85,6 +90,9 @@ impl Graph {
     }
 
     fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Result<Expr> {
+        if watermarks::reads_watermark(expr) {
+            return Err(refuse("CURRENT_WATERMARK is not supported in this clause", "select it in a subquery"));
+        }
         from_datafusion(expr, schema, &self.functions)
     }
 
@@ -97,12 +105,17 @@ impl Graph {
     }
 
     fn projection(&mut self, input: &Rel, projection: &df::Projection) -> Result<Rel> {
-        let values = self.convert_all(&projection.expr, projection.input.schema())?;
+        let (input, values) = self.with_watermark(input, &projection.expr, projection.input.schema())?;
         let names: Vec<&str> = projection.schema.fields().iter().map(|field| field.name().as_str()).collect();
-        Ok(self.named_calc(input, None, values, &names))
+        Ok(self.named_calc(&input, None, values, &names))
     }
 
     fn filter(&mut self, filter: &df::Filter) -> Result<Rel> {
+        if watermarks::reads_watermark(&filter.predicate) {
+            let (input, condition) = (self.lower(&filter.input)?, std::slice::from_ref(&filter.predicate));
+            let (input, conditions) = self.with_watermark(&input, condition, filter.input.schema())?;
+            return Ok(self.keep(&input, conditions));
+        }
         let mut conditions = self.convert(&filter.predicate, filter.input.schema())?.conjuncts();
         let input = match self.top_n(&filter.input, &mut conditions)? {
             Some(ranked) => ranked,
@@ -120,7 +133,9 @@ impl Graph {
             return Err(refuse(cause, remedy));
         }
         let mut roles: Vec<Role> = scan.projection.iter().map(|value| Role::of(value, &[])).collect();
-        let mut node = self.add(Op::Scan(scan.clone()), Vec::new(), source.columns.clone());
+        let (mut zoned, time) = (scan.clone(), scan.watermark.as_ref().map(|(time, _)| &source.types[*time]));
+        zones::set(&mut zoned, self.functions.zone().filter(|_| time.is_some_and(instants::is_instant)));
+        let mut node = self.add(Op::Scan(zoned), Vec::new(), source.columns.clone());
         if let Some((time, _)) = scan.watermark {
             roles[time] = if capabilities.upserts { Role::VersionTime } else { Role::EventTime };
         }
@@ -154,10 +169,12 @@ impl Graph {
         match (&*relation.kind, &relation.input) {
             (Kind::Windows { window, time, keys }, Some(input)) => {
                 let input = self.lower(input)?;
+                let input = self.timed_by(&input, *time);
                 self.assign_windows(&input, *window, *time, keys)
             }
             (Kind::Match(pattern), Some(input)) => {
                 let input = self.lower(input)?;
+                let input = self.timed_by(&input, pattern.time);
                 self.pattern(&input, pattern, columns)
             }
             (Kind::Process(call), Some(input)) => {

@@ -6,6 +6,7 @@ use crate::expr::Expr;
 use crate::plan::{AssignWindows, Op, Window};
 use crate::planner::relations::WINDOW_TYPE;
 use crate::syntax::refuse;
+use keystead_sql_exec::plan::zones;
 use keystead_stream::{Error, Result};
 
 pub(super) const WINDOW_ROLES: [Role; 3] = [Role::WindowStart, Role::WindowEnd, Role::EventTime];
@@ -46,7 +47,7 @@ impl Graph {
     pub(super) fn not_a_time(&self, input: &Rel, column: usize, clause: &str) -> Error {
         let name = &self.columns(input.node)[column].name;
         let remedy = "use a column with a WATERMARK, a PROCTIME() column or window_time, unchanged; GROUP BY, top-N \
-                      and regular joins make it an ordinary timestamp, and other joins keep only the left side's";
+                      and regular joins make it an ordinary timestamp, as outer joins do on their optional side";
         refuse(format!("{clause} needs a time attribute, but `{name}` is not one"), remedy).at(first_word(clause))
     }
 
@@ -78,6 +79,7 @@ impl Graph {
                 columns.push(Column::new("$proctime", clock.ty(&[])));
                 scan.projection.push(clock);
                 scan.watermark = Some((width, Expr::Column(width)));
+                zones::set(&mut scan, self.functions.zone());
                 let timed = self.add(Op::Scan(scan), Vec::new(), columns);
                 Ok(self.project(timed, None, (0..width).map(Expr::Column).collect()))
             }

@@ -25,19 +25,22 @@ SELECT * FROM HOP(TABLE e, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '9' DAY
 SELECT * FROM CUMULATE(TABLE e, DESCRIPTOR(ts), INTERVAL '5' HOUR, INTERVAL '1' DAY) => multiple of its step
 SELECT * FROM TUMBLE((SELECT MAX(ts) t FROM e), DESCRIPTOR(t), INTERVAL '1' DAY) => only adds rows
 SELECT COUNT(*) FROM e JOIN r USING (k) GROUP BY TUMBLE(e.ts, INTERVAL '1' DAY) => needs a time attribute
-SELECT COUNT(*) FROM e JOIN r ON e.ts = r.ts GROUP BY TUMBLE(r.ts, INTERVAL '1' DAY) => needs a time attribute
+SELECT COUNT(*) FROM e LEFT JOIN r ON e.ts = r.ts GROUP BY TUMBLE(r.ts, INTERVAL '1' DAY) => needs a time attribute
 SELECT * FROM e ORDER BY v => column 17 ... add a LIMIT
 SELECT * FROM e OFFSET 2 => OFFSET needs a LIMIT
-SELECT ROW_NUMBER() OVER (ORDER BY v) FROM e => for a top-N
-SELECT RANK() OVER (ORDER BY ts) FROM e => RANK is not supported ... column 8
+SELECT NTILE(2) OVER (ORDER BY ts) FROM e => NTILE is not supported ... column 8
+SELECT SUM(v) OVER (ORDER BY id ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING) FROM e => reverse the order
 SELECT SUM(v) OVER (ORDER BY ts ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) FROM e => ends at CURRENT ROW
-SELECT (SELECT w FROM r) FROM e => may give several rows
-SELECT id FROM e WHERE k NOT IN (SELECT k FROM r WHERE w = v LIMIT 2) => LIMIT or OFFSET ... use a join
-SELECT id FROM e WHERE v > (SELECT COUNT(*) FROM r WHERE w < v) => only by equalities ... use GROUP BY
-SELECT k FROM e EXCEPT ALL SELECT k FROM r => EXCEPT ALL is not supported
-SELECT k FROM e FULL JOIN r USING (k) => COALESCE
+SELECT id FROM e WHERE k IN (SELECT k FROM r WHERE w = v UNION SELECT 'a') => input of UNION ... use a join
+SELECT id FROM (SELECT id, RAND() x FROM e) WHERE id > (SELECT COUNT(*) FROM r WHERE w < x) => only by equalities ... use GROUP BY
+SELECT (SELECT MAX(t) FROM UNNEST(tags) u (t)) FROM j => only the tables that it is joined to
+SELECT CURRENT_WATERMARK(v) FROM e => needs an event-time attribute (line 1, column 8)
+SELECT MAX(CURRENT_WATERMARK(ts)) FROM e => select it in a subquery
+SELECT k COLLATE x FROM e => not supported: the syntax Collate (line 1
+SELECT ts FROM e UNION SELECT ARRAY[1] FROM e => type TIMESTAMP(3) ... type ARRAY<INT>
+SELECT SUM(k) FROM e => SUM takes one number, not (STRING); change or CAST its arguments (line 1
 SELECT * FROM e TABLESAMPLE (10) => TABLESAMPLE is not supported
-SELECT COUNT(*), RAND() FROM e => could not be retracted
+SELECT id FROM e LEFT JOIN r ON v < w * RAND() => could not be retracted
 SELECT * FROM e JOIN r FOR SYSTEM_TIME AS OF e.ts ON e.k = r.k => needs a primary key and an event time
 CREATE VIEW l AS SELECT k, ts, w FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts DESC) AS n FROM r) WHERE n = 1 AND w > 8; SELECT * FROM e JOIN l FOR SYSTEM_TIME AS OF e.ts ON e.k = l.k => filter it in ON
 SELECT * FROM e JOIN r FOR SYSTEM_TIME AS OF PROCTIME() ON e.k = r.k => supports lookups
@@ -64,7 +67,7 @@ CREATE VIEW a AS SELECT 1 AS x; CREATE VIEW b AS SELECT * FROM a; CREATE VIEW a 
 CREATE VIEW s AS SELECT * FROM e /*+ OPTIONS('password' = 'x') */ => cannot hold a secret
 SET 'table.exec.state.tll' = '1 h' => did you mean `table.exec.state.ttl`?
 SET 'table.exec.state.ttl' = 'long' => write a duration
-SET 'table.local-time-zone' = 'Europe/Berlin' => the only time zone
+SET 'table.local-time-zone' = 'Berlin' => use a name such as 'Europe/Berlin'
 ";
 
 #[test]

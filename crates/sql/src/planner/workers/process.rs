@@ -11,6 +11,7 @@ use crate::syntax::{KEYS, ORDER, invalid, refuse, unknown};
 use datafusion::common::{self, DFSchema};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{self, FunctionArg};
+use keystead_sql_exec::data::instants;
 use keystead_sql_exec::functions::workers::Signature;
 use keystead_stream::Result;
 use std::collections::BTreeSet;
@@ -46,6 +47,11 @@ pub(in crate::planner) fn plan(
         bind(given, &Vec::from_iter(function.parameters.iter().map(|it| &*it.name).chain(IMPLICIT)), name)?;
     let mut given = given.into_iter().map(|argument| argument.filter(|argument| !is_default(argument)));
     let input = scope.subquery(given.next().flatten(), name)?;
+    let has_instants = input.schema().fields().iter().any(|field| instants::has_any(field.data_type()));
+    if has_instants && scope.environment.functions.zone().is_some() {
+        let cause = format!("outside UTC, the input of `{name}` cannot have a TIMESTAMP_LTZ");
+        return Err(refuse(cause, "cast it to TIMESTAMP in a subquery, or RESET 'table.local-time-zone'"));
+    }
     let (schema, columns) = (input.schema(), arrow::columns(input.schema().as_arrow())?);
     let constants = function.parameters[1..].iter().map(|it| constant(scope, function, it, given.next().flatten()));
     let constants = constants.collect::<Result<_>>()?;

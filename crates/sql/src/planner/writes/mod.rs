@@ -13,15 +13,17 @@ use crate::catalog::TableEntry;
 use crate::data::{Column, SqlType, Value};
 use crate::expr::parameters::Inference;
 use crate::expr::{Expr, RowEvaluator};
-use crate::functions::Functions;
+use crate::functions::{Functions, zoned};
 use crate::syntax::{Name, Query, Verb, Write, invalid, on_large_stack, refuse};
 use crate::tables::managed;
-use datafusion::arrow::datatypes::Field;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr as df;
 use datafusion::sql::planner::PlannerContext;
 use datafusion::sql::sqlparser::ast::{self, SelectItem};
 use keystead_sql_direct::{Assignment, Fallback, Rule, assign, check_assignment};
+use keystead_sql_exec::data::instants;
+use keystead_sql_exec::plan::zones;
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -104,9 +106,14 @@ impl<'a> RowPlanner<'a> {
     ) -> Result<(df::Expr, DFSchema)> {
         let (mut tree, environment) = (expr.clone(), self.environment());
         normalize(&mut tree, environment, parameters)?;
+        let types = match self.functions.zone().filter(|_| !rows.is_empty()) {
+            Some(_) => StreamSource::new(self.entry, environment)?.types,
+            None => self.entry.columns.iter().map(|(column, _)| column.ty.to_arrow()).collect(),
+        };
         let fields = rows.iter().flat_map(|row| {
-            let field = |(column, _): &(Column, _)| Arc::new(Field::new(&column.name, column.ty.to_arrow(), true));
-            self.entry.columns.iter().map(move |column| (Some(TableReference::bare(*row)), field(column)))
+            let field =
+                |((column, _), ty): (&(Column, _), &DataType)| Arc::new(Field::new(&column.name, ty.clone(), true));
+            self.entry.columns.iter().zip(&types).map(move |column| (Some(TableReference::bare(*row)), field(column)))
         });
         let schema = DFSchema::new_with_metadata(fields.collect(), Default::default()).map_err(explain_error)?;
         let provider = Provider { environment, sources: &Sources::new(), relations: Vec::new() };
@@ -116,14 +123,29 @@ impl<'a> RowPlanner<'a> {
 
     /// An expression of `query`, over the present row followed by the proposed one.
     pub(super) fn plan(&self, expr: &ast::Expr, rows: &[&str], query: &Query) -> Result<Expr> {
+        self.plan_for(None, expr, rows, query)
+    }
+
+    /// The type of a column, with its instants.
+    pub(crate) fn type_of(&self, column: &Column) -> DataType {
+        zones::column_type(&self.entry.table, column, self.functions.zone())
+    }
+
+    /// Its timestamps are of the kind that the target has, or else local times.
+    fn plan_for(&self, target: Option<&Column>, expr: &ast::Expr, rows: &[&str], query: &Query) -> Result<Expr> {
         let physical = self.entry.table.physical();
-        if let (ast::Expr::Identifier(name), [_]) = (expr, rows)
+        if let (ast::Expr::Identifier(name), [_], None) = (expr, rows, self.functions.zone())
             && let Some(at) = physical.iter().position(|column| column.name == name.value)
         {
             return Ok(Expr::Column(at));
         }
         let planned = on_large_stack(|| {
-            let (expr, schema) = self.logical(expr, rows, Some(self.parameters))?;
+            let (mut expr, schema) = self.logical(expr, rows, Some(self.parameters))?;
+            if self.functions.zone().is_some() {
+                let from = df::ExprSchemable::get_type(&expr, &schema).map_err(explain_error)?;
+                let to = target.map(|column| self.type_of(column)).filter(instants::has_any);
+                expr = zoned::convert(expr, &from, to.as_ref(), &self.functions);
+            }
             let expr = self.environment().expression(expr, &schema)?;
             if rows.is_empty() {
                 return Ok(expr);
@@ -143,9 +165,9 @@ impl<'a> RowPlanner<'a> {
         crate::budget::admit(&query.text, query.tree(), self.parameters)
     }
 
-    fn plan_query(&self, query: &Query, rows: &[&str]) -> Result<Expr> {
+    fn plan_query(&self, target: Option<&Column>, query: &Query, rows: &[&str]) -> Result<Expr> {
         self.admit(query)?;
-        self.plan(expression_of(query)?, rows, query)
+        self.plan_for(target, expression_of(query)?, rows, query)
     }
 
     pub(super) fn evaluator(&self, expr: &Expr) -> Result<(RowEvaluator, SqlType)> {
@@ -159,6 +181,7 @@ impl<'a> RowPlanner<'a> {
     /// The value of a literal or a parameter that is written to a column.
     fn constant(&self, expr: &ast::Expr, column: &Column) -> Option<Parameter> {
         match expr {
+            _ if self.functions.zone().is_some() && instants::has_any(&self.type_of(column)) => None,
             ast::Expr::Value(literal) => match &literal.value {
                 ast::Value::Null => Some((Value::Null, SqlType::Null)),
                 ast::Value::Boolean(value) => Some((Value::Bool(*value), SqlType::Boolean)),
@@ -191,7 +214,9 @@ impl<'a> RowPlanner<'a> {
             return self.assign_constant(value, &ty, column);
         }
         let cast = match expr {
-            ast::Expr::Cast { expr, data_type, .. } => Some((parameter_of(expr), data_type.to_string())),
+            ast::Expr::Cast { expr, data_type, .. } if self.functions.zone().is_none() => {
+                Some((parameter_of(expr), data_type.to_string()))
+            }
             _ => None,
         };
         if let Some((Some(parameter), name)) = &cast
@@ -200,7 +225,7 @@ impl<'a> RowPlanner<'a> {
         {
             return assign(value, to, column);
         }
-        let (value, ty) = self.evaluator(&self.plan(expr, &[], query)?)?;
+        let (value, ty) = self.evaluator(&self.plan_for(Some(column), expr, &[], query)?)?;
         casts.extend(cast.filter(|_| ty != SqlType::Null && ty != SqlType::Bytes).map(|(_, name)| (name, ty.clone())));
         assign(value.eval(&[])?, &ty, column)
     }
@@ -226,7 +251,7 @@ impl<'a> RowPlanner<'a> {
     fn assigned(&self, query: &Query, column: &Column, rows: &[&str]) -> Result<(RowEvaluator, SqlType)> {
         let (value, ty) = self.evaluator(&match self.constant(expression_of(query)?, column) {
             Some((value, ty)) => Expr::Literal(self.assign_constant(value, &ty, column)?, column.ty.clone()),
-            None => self.plan_query(query, rows)?,
+            None => self.plan_query(Some(column), query, rows)?,
         })?;
         check_assignment(&ty, column).map(|()| (value, ty)).map_err(|error| query.locate(error))
     }
@@ -234,7 +259,7 @@ impl<'a> RowPlanner<'a> {
     /// A statement's `WHERE`.
     pub(crate) fn filter(&self, write: &Write) -> Result<Option<Expr>> {
         let Some(query) = &write.filter else { return Ok(None) };
-        match self.plan_query(query, &rows_of(write))? {
+        match self.plan_query(None, query, &rows_of(write))? {
             filter if matches!(filter.ty(&self.types()), SqlType::Boolean | SqlType::Null) => Ok(Some(filter)),
             _ => Err(query.locate(invalid("WHERE needs a BOOLEAN"))),
         }

@@ -22,6 +22,7 @@ impl Session {
     pub(crate) async fn copy_in(&self, copy: &Copy) -> Result<CopyIn> {
         let objects = self.objects().await?;
         let entry = self.writable(&copy.table, &objects)?;
+        self.check_unconverted("COPY FROM", &entry.table)?;
         let planner = self.row_planner(entry);
         let targets = planner.targets(&copy.columns)?;
         let mut writer = self.writer(&copy.table, &objects, planner.plain_rule(), Vec::new()).await?;

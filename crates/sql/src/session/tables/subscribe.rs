@@ -77,6 +77,7 @@ impl Session {
         let Subscribe { table, query, token, has_snapshot, shows_progress } = subscribe;
         let objects = self.objects().await?;
         let target = self.subscribed(table, &objects)?;
+        self.check_unconverted("SUBSCRIBE", &target.table)?;
         self.ensure_map(&target.table).await?;
         let (columns, gate) = (Subscription::columns(&target), Arc::new(self.shared.host.clone()));
         let mut subscription = Subscription::new(gate, target, (token.as_deref(), *has_snapshot), *shows_progress)?;

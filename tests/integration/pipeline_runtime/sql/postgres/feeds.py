@@ -14,9 +14,9 @@ db = psycopg.connect(sys.argv[1], autocommit=True)
 cache = redis.Redis.from_url(sys.argv[2])
 
 
-def refusal(statement: str) -> str:
+def refusal(statement: str, *parameters: object) -> str:
     try:
-        db.execute(statement)
+        db.execute(statement, parameters or None)
     except psycopg.Error as error:
         return str(error)
     raise AssertionError(f"{statement} did not fail")
@@ -84,5 +84,14 @@ with psycopg.connect(sys.argv[1]) as other:
 for zone in ["INTERVAL '+00:00' HOUR TO MINUTE", "'+00:00'", "0", "'GMT'", "LOCAL"]:
     db.execute(f"SET TIME ZONE {zone}")
 assert "always UTC" in refusal("SET TIME ZONE INTERVAL '+01:00' HOUR TO MINUTE")
+db.execute("CREATE TABLE instants (id INT PRIMARY KEY, seen TIMESTAMPTZ)")
+db.execute("SET 'table.local-time-zone' = 'Asia/Kolkata'")
+db.execute("INSERT INTO instants VALUES (1, %s)", ("2025-01-01 12:00:00",))
+found = db.execute("SELECT seen FROM instants WHERE seen = %s::timestamptz", ("2025-01-01 07:30:00+01",))
+assert str(found.fetchone()[0]) == "2025-01-01 12:00:00"
+assert "pass it as text" in refusal("SELECT id FROM instants WHERE seen = %s", datetime.now().astimezone())
+assert "does not convert" in refusal("COPY instants FROM STDIN")
+db.execute("RESET 'table.local-time-zone'")
+assert str(db.execute("SELECT seen FROM instants").fetchone()[0]) == "2025-01-01 06:30:00+00:00"
 db.execute("SET default_transaction_read_only = on")
 assert "read-only" in refusal("INSERT INTO t VALUES (99, 'x')")

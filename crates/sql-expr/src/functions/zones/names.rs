@@ -1,8 +1,6 @@
 //! Time zones by the names that Java gives them.
 
-use crate::data::calendar::{self, DAY, HOUR, MINUTE, SECOND};
-use arrow::array::timezone::Tz;
-use chrono::{DateTime, Offset, TimeZone};
+use super::Zone;
 
 /// The abbreviations that Java 17 reads in the US locale.
 const JAVAS: &str = "\
@@ -20,71 +18,19 @@ const JAVAS: &str = "\
     VOSST VOST VUST VUT WAKST WAKT WAST WAT WEST WET WFST WFT WGST WGT WIB WIST WIT WITA WSDT WSST XJDT XJT YAKST \
     YAKT YEKST YEKT";
 
-#[derive(Clone, Copy)]
-pub(super) enum Zone {
-    /// Microseconds ahead of UTC.
-    Fixed(i64),
-    Region(Tz),
+/// A zone that is an argument. Here `PST` is Los Angeles, with its summer time.
+pub(in crate::functions) fn named(name: &str) -> Option<Zone> {
+    Zone::named(region(name)).or_else(|| abbreviation(name))
 }
 
-impl Zone {
-    /// A zone that is an argument. Here `PST` is Los Angeles, with its summer time.
-    pub(super) fn named(name: &str) -> Option<Zone> {
-        let region = || region(name).parse().ok().map(Zone::Region);
-        offset(name).map(Zone::Fixed).or_else(region).or_else(|| abbreviation(name))
-    }
-
-    /// A zone that is written behind a time. Here `PST` is eight hours behind UTC all year.
-    pub(super) fn in_text(name: &str) -> Option<Zone> {
-        let region = || name.parse().ok().map(Zone::Region);
-        offset(name).map(Zone::Fixed).or_else(|| abbreviation(name)).or_else(region)
-    }
-
-    /// Whether Java finds an abbreviation at the start of a name.
-    pub(super) fn is_javas(name: &str) -> bool {
-        JAVAS.split(' ').any(|known| name.get(..known.len()).is_some_and(|start| start.eq_ignore_ascii_case(known)))
-    }
-
-    pub(super) fn to_local(self, utc: i64) -> Option<i64> {
-        match self {
-            Zone::Fixed(offset) => Some(utc + offset),
-            Zone::Region(zone) => {
-                Some(utc + micros(zone.offset_from_utc_datetime(&DateTime::from_timestamp_micros(utc)?.naive_utc())))
-            }
-        }
-    }
-
-    /// A time that occurs twice is the later one. One that the clocks skipped has the offset from before the change.
-    pub(super) fn to_utc(self, local: i64) -> Option<i64> {
-        let offset = match self {
-            Zone::Fixed(offset) => offset,
-            Zone::Region(zone) => {
-                match zone.offset_from_local_datetime(&DateTime::from_timestamp_micros(local)?.naive_utc()).latest() {
-                    Some(offset) => micros(offset),
-                    None => self.to_local(local - DAY)? - (local - DAY),
-                }
-            }
-        };
-        Some(local - offset)
-    }
+/// A zone that is written behind a time. Here `PST` is eight hours behind UTC all year.
+pub(in crate::functions) fn in_text(name: &str) -> Option<Zone> {
+    abbreviation(name).or_else(|| Zone::named(name))
 }
 
-fn micros(offset: impl Offset) -> i64 {
-    i64::from(offset.fix().local_minus_utc()) * SECOND
-}
-
-/// Reads `+8`, `+0830` or `-8:30`, also behind `GMT` or `UTC`.
-fn offset(name: &str) -> Option<i64> {
-    let signed = name.strip_prefix("GMT").or_else(|| name.strip_prefix("UTC")).unwrap_or(name);
-    let digits = signed.strip_prefix(['+', '-'])?;
-    let (hours, minutes) = match digits.split_once(':') {
-        Some(parts) => parts,
-        None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
-        None => (digits, "0"),
-    };
-    let (hours, minutes) = (i64::from(calendar::number(hours)?), i64::from(calendar::number(minutes)?));
-    let sign = if signed.starts_with('-') { -1 } else { 1 };
-    (hours < 24 && minutes < 60).then(|| sign * (hours * HOUR + minutes * MINUTE))
+/// Whether Java finds an abbreviation at the start of a name.
+pub(in crate::functions) fn is_javas(name: &str) -> bool {
+    JAVAS.split(' ').any(|known| name.get(..known.len()).is_some_and(|start| start.eq_ignore_ascii_case(known)))
 }
 
 /// Resolves Java's three-letter zone IDs.
@@ -141,5 +87,5 @@ fn abbreviation(name: &str) -> Option<Zone> {
         "NZDT" => 13,
         _ => return None,
     };
-    Some(Zone::Fixed(hours * HOUR))
+    Some(Zone::fixed(hours * 60))
 }

@@ -1,0 +1,79 @@
+//! What a plan keeps of its session's time zone.
+//!
+//! Expressions name the zone in their conversions. Event times and watermarks are never converted: a scan whose event
+//! time is a `TIMESTAMP_LTZ` names the zone in an option, and the windows behind it have their bounds in local time.
+
+use super::{LookupJoin, Node, Op, Plan, Scan};
+use crate::data::{Column, instants};
+use crate::tables::{Table, managed};
+use arrow::datatypes::DataType;
+use keystead_stream::engine::windows::Zone;
+use keystead_stream::{Error, ErrorKind, Result};
+use std::collections::BTreeMap;
+
+/// Only the planner sets it.
+const WINDOW_ZONE: &str = "scan.watermark.time-zone";
+
+/// Says that a scan's event time is an instant whose windows follow a zone, or that it is not.
+pub fn set(scan: &mut Scan, zone: Option<Zone>) {
+    scan.table.options.remove(WINDOW_ZONE);
+    scan.table.options.extend(zone.map(|zone| (WINDOW_ZONE.to_owned(), zone.to_string())));
+}
+
+/// The type that a column of a table has in a session's zone.
+pub fn column_type(table: &Table, column: &Column, zone: Option<Zone>) -> DataType {
+    let mask = zone.and_then(|_| table.options.get(&[managed::ZONED, &column.name].concat()));
+    instants::masked(&column.ty.to_arrow(), mask.map_or("", |mask| if mask == "true" { "1" } else { mask }), zone)
+}
+
+/// The type that the connector reads or writes. A time in its metadata is an instant, however it is declared.
+pub fn connector_type(table: &Table, at: usize, zone: Option<Zone>) -> DataType {
+    match &table.columns[at] {
+        column if at < table.physical().len() => column_type(table, column, zone),
+        column => instants::masked(&column.ty.to_arrow(), "1", zone),
+    }
+}
+
+/// The option for a column with this mask, if it needs one.
+pub fn column_option(name: &str, is_nested: bool, mask: &str) -> Option<(String, String)> {
+    mask.contains('1').then(|| ([managed::ZONED, name].concat(), if is_nested { mask } else { "true" }.to_owned()))
+}
+
+/// Removes and returns the options that say which columns are `TIMESTAMP_LTZ`, from a table that a peer of 0.1.1 may
+/// read. Only the planner needs them.
+pub fn take_columns(table: &mut Table) -> BTreeMap<String, String> {
+    let is_managed = managed::is_managed(table);
+    table.options.extract_if(.., |name, _| !is_managed && name.starts_with(managed::ZONED)).collect()
+}
+
+/// Removes the options that a finished plan does not need.
+pub fn tidy(op: &mut Op) {
+    if let Op::Scan(scan @ Scan { watermark: None, .. }) = op {
+        set(scan, None);
+    }
+    if let Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) = op {
+        take_columns(table);
+    }
+}
+
+/// Whether some scan names a zone, which a peer of 0.1.1 would ignore.
+pub(crate) fn has_any(nodes: &[Node]) -> bool {
+    nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if scan.table.options.contains_key(WINDOW_ZONE)))
+}
+
+/// The zone of the event time that reaches a node.
+pub(crate) fn of_time(plan: &Plan, node: usize) -> Result<Zone> {
+    let refuse = |cause: &str, remedy| Error::new(ErrorKind::Invalid, cause).with_remedy(remedy);
+    let (mut open, mut found) = (std::collections::BTreeSet::from([node]), None);
+    while let Some((at, node)) = open.pop_last().and_then(|at| Some((at, plan.nodes.get(at)?))) {
+        open.extend(node.inputs.iter().filter(|input| **input < at));
+        let Op::Scan(Scan { table, watermark: Some(_), .. }) = &node.op else { continue };
+        let zone = table.options.get(WINDOW_ZONE).map_or(Some(Zone::UTC), |name| Zone::named(name));
+        let zone = zone.ok_or_else(|| refuse("the time zone of the plan is unknown", "upgrade this peer"))?;
+        if *found.get_or_insert(zone) != zone {
+            let cause = "one input's event time is a TIMESTAMP, and another's is a TIMESTAMP_LTZ";
+            return Err(refuse(cause, "give them one type, with a computed column that has the watermark"));
+        }
+    }
+    Ok(found.unwrap_or(Zone::UTC))
+}

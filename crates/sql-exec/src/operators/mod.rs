@@ -8,12 +8,16 @@ mod input;
 mod join;
 mod over;
 mod pattern;
+mod percentiles;
 mod rank;
 mod running;
 mod sort;
+mod sorted_over;
+mod stamp;
 pub mod state;
 #[cfg(test)]
 mod tests;
+mod times;
 mod window;
 
 use crate::data::{Row, Value};
@@ -155,6 +159,10 @@ fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Bui
         Op::Rank(rank) => rank::build(rank, &input()?, node.unique_key.as_deref()),
         Op::SortByTime(order) => sort::build(order, &input()?),
         Op::Deadlines(list) => Ok(deadlines::build(list, node)),
+        Op::SortedOver(over) => sorted_over::build(over, &input()?, functions),
+        Op::Stamp(values) => stamp::build(values, &input()?, &crate::plan::order_key(&plan.nodes, at), functions),
+        Op::Watermark => times::build(times::Times::Watermark, &input()?),
+        Op::Retime { column, lag_ms } => times::build(times::Times::Retime(*column, *lag_ms), &input()?),
         Op::Join(_) => join::build(plan, at, functions),
         Op::Match(_) => pattern::build(plan, at, functions),
         Op::Normalize(_) => crate::tables::normalize(plan, at),

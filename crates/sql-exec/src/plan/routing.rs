@@ -12,11 +12,12 @@ pub fn order_key(nodes: &[Node], at: usize) -> Vec<usize> {
             let position = |key| projection.iter().position(|value| *value == Expr::Column(key));
             order_key(nodes, node.inputs[0]).into_iter().filter_map(position).collect()
         }
-        Op::Unnest { .. } | Op::AssignWindows(_) => order_key(nodes, node.inputs[0]),
+        Op::Unnest { .. } | Op::AssignWindows(_) | Op::Stamp(_) => order_key(nodes, node.inputs[0]),
         Op::Join(join) if !matches!(join.join_type, JoinType::Right | JoinType::Full) => {
             join.keys.iter().map(|key| key.0).collect()
         }
         Op::LookupJoin(join) => join.keys.iter().map(|key| key.0).collect(),
+        Op::SortedOver(over) => over.keys.clone(),
         Op::Rank(rank) => rank.keys.clone(),
         _ => Vec::new(),
     })

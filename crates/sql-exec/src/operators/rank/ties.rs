@@ -29,6 +29,7 @@ fn is_event_time(plan: &Plan, mut at: usize, mut column: usize) -> Option<bool> 
                 let Expr::Column(from) = projection.get(column)? else { return None };
                 column = *from;
             }
+            Op::Retime { column: time, .. } => return Some(*time == column),
             // This is `window_time` or `rowtime`.
             Op::AssignWindows(_) | Op::WindowGroup(_) | Op::Process(_) if is_last => return Some(true),
             Op::WindowGroup(_) | Op::Group(_) | Op::Match(_) | Op::Process(_) => return None,

@@ -31,6 +31,39 @@ fn groups() {
 }
 
 #[test]
+fn sorted_partitions_and_volatile_values() {
+    let calls = vec![(Aggregate { arguments: Vec::new(), ..call("rank") }, None)];
+    let over = crate::plan::SortedOver { keys: vec![0], order: by_value(false), calls, limit: None };
+    let now = crate::expr::Expr::Call("now".to_owned(), Vec::new(), SqlType::Timestamp(3));
+    let rows = [Op::SortedOver(over), Op::Stamp(vec![now])].map(|op| stored(&Case::new(op).updating(), |_| ()));
+    let expected = [
+        "sql-sorted-over/1:69f90dfda4675383",
+        "0302  000001",
+        "0302 000003800000000000000550105147a8b03db1154fadb1c7770cae0000000000000000 0302030a",
+        "0302 000103800000000000000550105147a8b03db1154fadb1c7770cae0000000000000000 0302030a0302",
+        "sql-stamp/1:fd305e29d0fbd1ce",
+        " 50105147a8b03db1154fadb1c7770cae 000001",
+        " 50105147a8b03db1154fadb1c7770cae000000000000000000 0380897a",
+    ];
+    assert_eq!(rows.concat(), expected);
+}
+
+#[test]
+fn percentiles() {
+    let aggregates = vec![Aggregate { arguments: vec![1, 2], ..call("percentile") }];
+    let case = Case { width: 3, ..Case::new(Op::Group(Group { keys: vec![0], aggregates })) };
+    let mut bench = case.start(Mode::Restoring);
+    bench.insert(0, 0, vec![Value::Int(1), Value::Float(2.0), Value::Float(0.5)]).unwrap();
+    let rows = bench.harness.state_rows("op", &case.build().unwrap().states[1].0).unwrap();
+    let expected = [
+        "00000000 010004000000000000e03f04000000000000004003020300",
+        "0000000104c000000000000000038000000000000001 01000400000000000000400302",
+        "00000002fb3ffffffffffffffffc7ffffffffffffffe 01000400000000000000400302",
+    ];
+    assert_eq!(Vec::from_iter(rows.iter().map(|(_, sub, value)| [sub, value].map(hex::encode).join(" "))), expected);
+}
+
+#[test]
 fn stamps_and_generations() {
     let case = Case::new(Op::Group(Group { keys: vec![0], aggregates: vec![distinct("count")] }));
     let rows = stored(&Case { ttl_ms: Some(500), ..case }, |bench| {

@@ -150,3 +150,20 @@ fn updating_input_is_refused() {
     );
     assert!(Case::new(Op::SortByTime(Vec::new())).updating().refusal().starts_with("ORDER BY"));
 }
+
+#[test]
+fn a_row_that_changes_a_large_sorted_partition_is_emitted_in_pieces() {
+    let calls = vec![(Aggregate { arguments: Vec::new(), ..call("row_number") }, None)];
+    let over = crate::plan::SortedOver { keys: vec![0], order: by_value(false), calls, limit: None };
+    for mode in [Mode::Batched, Mode::Cold] {
+        let mut bench = Case::new(Op::SortedOver(over.clone())).updating().start(mode);
+        (0..400).for_each(|_| bench.insert(0, 0, row([0, 5])).unwrap());
+        let mut changes = bench.take().unwrap();
+        bench.send(0, Kind::Delete, 0, row([0, 5])).unwrap();
+        bench.insert(0, 0, row([0, 1])).unwrap();
+        bench.end().unwrap();
+        changes.extend(bench.take().unwrap());
+        let expected = Vec::from_iter((1..=400).map(|number| row([0, if number == 1 { 1 } else { 5 }, number])));
+        assert_eq!(crate::dataflow::testing::apply(changes), expected, "{mode:?}");
+    }
+}

@@ -108,6 +108,14 @@ fn operator(node: &Node, mut names: Names, left: usize) -> String {
         Op::Deadlines(deadlines) => {
             format!("Deadlines of ({})", list(deadlines.iter().map(|it| names.column(it.column))))
         }
+        Op::SortedOver(over) => {
+            let calls = names.aggregates(&Vec::from_iter(over.calls.iter().map(|(call, _)| call.clone())));
+            let limit = over.limit.map(|limit| format!(" up to {limit}")).unwrap_or_default();
+            format!("SortedOver ({}) by ({}) {calls}{limit}", names.order(&over.order), names.columns(&over.keys))
+        }
+        Op::Stamp(values) => format!("Stamp ({})", names.values(values)),
+        Op::Watermark => "CurrentWatermark".to_owned(),
+        Op::Retime { column, lag_ms } => format!("Retime to {}, {lag_ms} ms behind", names.column(*column)),
         Op::SortByTime(keys) => format!("SortByTime then ({})", names.order(keys)),
         Op::Join(join) => joined(join, &names, left),
         Op::LookupJoin(join) => {

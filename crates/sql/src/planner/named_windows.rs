@@ -1,6 +1,6 @@
 //! Completes a window that builds on a named one, as in `OVER (w ORDER BY x)`. DataFusion would ignore the name.
 
-use crate::syntax::{Name, invalid};
+use crate::syntax::{Name, invalid, unknown};
 use datafusion::sql::sqlparser::ast::{
     Expr, NamedWindowDefinition, NamedWindowExpr, Select, WindowSpec, visit_expressions,
 };
@@ -47,10 +47,13 @@ impl NamedWindows {
     pub(super) fn complete(&mut self, window: &mut WindowSpec) -> Result<()> {
         let known = self.scopes.last().map_or(&[][..], Vec::as_slice);
         // Definitions may name each other in a cycle.
-        for _ in known {
+        for _ in 0..=known.len() {
             let Some(name) = window.window_name.take() else { break };
             let in_any_case = || known.iter().find(|it| it.0.eq_ignore_ascii_case(&name.value));
-            let Some((_, base)) = known.iter().find(|it| it.0 == name.value).or_else(in_any_case) else { break };
+            let Some((_, base)) = known.iter().find(|it| it.0 == name.value).or_else(in_any_case) else {
+                let error = unknown("window", &name.value, known.iter().map(|it| it.0.as_str()));
+                return Err(error.at(Name::from(&name).location()));
+            };
             self.copied += base.to_string().len();
             if self.copied > MAX_COPIED_BYTES {
                 let cause = format!("with their names replaced, the windows exceed {MAX_COPIED_BYTES} bytes");

@@ -1,11 +1,12 @@
 //! Compares row constructors field by field, so that `(1, NULL) = (1, 2)` is `NULL`.
 //!
 //! Other values of a `ROW` type are compared as a whole, as in Flink and PostgreSQL.
+//! `BETWEEN SYMMETRIC` and lists behind `WHEN` are expanded here too, because they also copy their operands.
 
 use super::normalize::upper_name;
-use crate::syntax::{Size, visit_expressions};
+use crate::syntax::{ALTERNATIVES, Size, visit_expressions};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{self, And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{CaseWhen, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator};
 use keystead_stream::Result;
 use std::ops::ControlFlow;
 
@@ -22,10 +23,25 @@ impl RowComparisons {
             Expr::InList { expr: row, list, negated } if fields(row).is_some() && !list.is_empty() => {
                 (self.any_equal(row, list)?, *negated)
             }
+            Expr::Between { expr: value, negated, low, high } if arguments(low, ALTERNATIVES).is_some() => {
+                let Some(&[low]) = arguments(low, ALTERNATIVES).as_deref() else { return Ok(()) };
+                let rising = binary(self.compare(value, &GtEq, low)?, And, self.compare(value, &LtEq, high)?);
+                let falling = binary(self.compare(value, &GtEq, high)?, And, self.compare(value, &LtEq, low)?);
+                (binary(rising, Or, falling), *negated)
+            }
             Expr::Between { expr: row, negated, low, high } if fields(row).is_some() => {
                 (binary(self.compare(row, &GtEq, low)?, And, self.compare(row, &LtEq, high)?), *negated)
             }
             Expr::Case { operand, conditions, .. } => {
+                for branch in std::mem::take(conditions) {
+                    let Some(values) = arguments(&branch.condition, ALTERNATIVES) else {
+                        conditions.push(branch);
+                        continue;
+                    };
+                    for value in values {
+                        conditions.push(CaseWhen { condition: value.clone(), result: self.copy(&branch.result)? });
+                    }
+                }
                 if let Some(row) = operand.take_if(|operand| fields(operand).is_some()) {
                     for branch in conditions {
                         branch.condition = self.compare(&row, &Eq, &branch.condition)?;
@@ -73,7 +89,7 @@ impl RowComparisons {
         })
     }
 
-    fn copy(&mut self, field: &Expr) -> Result<Expr> {
+    pub(super) fn copy(&mut self, field: &Expr) -> Result<Expr> {
         let mut copy = field.clone();
         visit_expressions(&mut copy, &mut |part| {
             let is_query = matches!(part, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. });
@@ -89,11 +105,17 @@ fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
 }
 
 /// The fields of `(a, b)` or `ROW(a, b)`.
-fn fields(expr: &Expr) -> Option<Vec<&Expr>> {
+pub(super) fn fields(expr: &Expr) -> Option<Vec<&Expr>> {
     match expr {
         Expr::Nested(inner) => fields(inner),
         Expr::Tuple(fields) => Some(fields.iter().collect()),
-        Expr::Function(function) if upper_name(&function.name) == "ROW" => {
+        _ => arguments(expr, "ROW"),
+    }
+}
+
+pub(super) fn arguments<'a>(expr: &'a Expr, name: &str) -> Option<Vec<&'a Expr>> {
+    match expr {
+        Expr::Function(function) if upper_name(&function.name) == name => {
             let FunctionArguments::List(list) = &function.args else { return None };
             let fields = list.args.iter().map(|argument| match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(field)) => Some(field),

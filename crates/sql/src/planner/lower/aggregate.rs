@@ -76,6 +76,12 @@ impl Graph {
         let calls = calls.collect::<Result<Vec<_>>>()?;
         let input = self.extend(&input, operands);
         match sets {
+            None if calls.iter().any(|call| call.function == GROUPING) => {
+                let mut columns = columns_of(&aggregate.schema)?;
+                columns.insert(first, Column::new("$set", SqlType::Int));
+                let only = self.grouping_sets(&input, &key_columns, &[(0..first).collect()], &calls, &columns)?;
+                Ok(self.select(&only, (0..columns.len()).filter(|column| *column != first)))
+            }
             None => Ok(self.group(&input, &key_columns, calls)),
             Some(sets) => {
                 let sets = expand(sets, &keys)?;

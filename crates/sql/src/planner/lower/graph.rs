@@ -16,6 +16,8 @@ pub(super) enum Role {
     /// The event time of a row of an upsert table. The retraction of a version does not have that version's time.
     VersionTime,
     ProcessingTime,
+    /// The right side's time after an interval join. It is at most these milliseconds before the event time.
+    JoinedTime(u64),
     /// The bounds of a window. The record's event time is the window's last millisecond.
     WindowStart,
     WindowEnd,
@@ -64,11 +66,20 @@ pub(in crate::planner) struct Graph {
     pub(in crate::planner) frames: Vec<Vec<Frame>>,
     /// Whether comparisons with `NOW()` change as time passes.
     pub(in crate::planner) follows_clock: bool,
+    /// Whether it also uses the operators that would change the plans, and so the state, of statements that can do
+    /// without them: those for volatile values of updated rows, and for joins and deduplication by a joined time.
+    pub(in crate::planner) is_second_try: bool,
 }
 
 impl Graph {
     pub(in crate::planner) fn new(functions: &Functions) -> Self {
-        Graph { functions: functions.clone(), nodes: Vec::new(), frames: Vec::new(), follows_clock: false }
+        Graph {
+            functions: functions.clone(),
+            nodes: Vec::new(),
+            frames: Vec::new(),
+            follows_clock: false,
+            is_second_try: false,
+        }
     }
 
     pub(in crate::planner) fn columns(&self, node: usize) -> &[Column] {
@@ -91,6 +102,7 @@ impl Graph {
     pub(in crate::planner) fn finish(mut self) -> Result<Vec<Node>> {
         self.guard_divisions();
         let nodes = fuse::fuse(prune::prune(self.nodes));
+        let nodes = if self.is_second_try { super::stamps::add(nodes) } else { nodes };
         properties::check(&nodes)?;
         Ok(nodes)
     }

@@ -48,6 +48,10 @@ impl Graph {
                     None | Some((_, Role::ProcessingTime)) => self.lookup(left, table, outer, condition),
                     Some(_) if self.is_updating(left.node) => Err(updating_input(CLAUSE)),
                     Some((_, Role::EventTime)) => self.temporal(left, table, join_type, condition),
+                    Some((time, Role::JoinedTime(_))) => {
+                        let left = self.timed_by(left, time);
+                        self.temporal(&left, table, join_type, condition)
+                    }
                     Some((time, _)) => Err(self.not_a_time(left, time, CLAUSE)),
                 }
             }
@@ -167,6 +171,7 @@ impl Graph {
 
     /// The result has the left columns, then the element or its fields.
     pub(super) fn unnest(&mut self, left: &Rel, schema: &DFSchema, array: &df::Expr, outer: bool) -> Result<Rel> {
+        crate::planner::workers::lateral::check_scope(array, schema)?;
         let array = array.clone().transform(|expr| match expr {
             df::Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(df::Expr::Column(column))),
             other => Ok(Transformed::no(other)),
@@ -174,6 +179,8 @@ impl Graph {
         let (mut array, types) = (self.convert(&array.map_err(explain_error)?.data, schema)?, self.types(left.node));
         if let SqlType::Map(..) = array.ty(&types) {
             array = Expr::call("map_entries", vec![array], &types, &self.functions)?;
+        } else if let SqlType::Multiset(_) = array.ty(&types) {
+            array = Expr::call("multiset elements", vec![array], &types, &self.functions)?;
         }
         let SqlType::Array(element) = array.ty(&types) else { return Err(invalid("UNNEST needs an array or a map")) };
         let mut operands = Operands::of(left);

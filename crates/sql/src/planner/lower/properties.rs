@@ -20,7 +20,7 @@ fn is_updating(op: &Op, inputs: &[&Node]) -> bool {
     let inherited = inputs.iter().any(|input| input.updating);
     match op {
         Op::Scan(scan) => tables::capabilities(&scan.table).is_ok_and(|can| can.updating),
-        Op::Normalize(_) | Op::Deadlines(_) => true,
+        Op::Normalize(_) | Op::Deadlines(_) | Op::SortedOver(_) => true,
         Op::Group(group) => inherited || !group.aggregates.is_empty(),
         Op::WindowGroup(_) | Op::Rank(Rank { window: Some(_), .. }) => false,
         Op::Rank(rank) => match &rank.order {
@@ -63,6 +63,7 @@ fn unique_key(op: &Op, inputs: &[&Node]) -> Option<Vec<usize>> {
             }
         }
         Op::Join(join) => join_key(join, inputs[0], inputs[1]),
+        Op::Stamp(_) | Op::Watermark | Op::Retime { .. } => inherited,
         Op::Over(_) | Op::SortByTime(_) | Op::Deadlines(_) | Op::Insert(_) | Op::Collect => inherited,
         _ => None,
     }

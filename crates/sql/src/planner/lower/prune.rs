@@ -61,8 +61,9 @@ pub(super) fn prune(mut nodes: Vec<Node>) -> Vec<Node> {
 
 fn uses_event_time(op: &Op) -> bool {
     match op {
-        Op::AssignWindows(_) | Op::WindowGroup(_) | Op::SortByTime(_) => true,
+        Op::AssignWindows(_) | Op::WindowGroup(_) | Op::SortByTime(_) | Op::Watermark => true,
         Op::Over(over) => !over.by_arrival,
+        Op::Insert(table) => keystead_sql_exec::tables::commits_by_watermark(table),
         Op::Match(spec) => !spec.by_arrival,
         Op::Process(spec) => spec.has_event_time,
         Op::Rank(rank) => rank.window.is_some() || matches!(rank.order, RankOrder::FirstByTime | RankOrder::LastByTime),
@@ -172,10 +173,10 @@ fn map_columns(op: &mut Op, left: (usize, usize), map: &dyn Fn(usize) -> usize) 
     let order = |keys: &mut [SortKey]| keys.iter_mut().for_each(|key| one(&mut key.column));
     let call = |call: &mut Aggregate| call.arguments.iter_mut().chain(&mut call.filter).for_each(one);
     match op {
-        Op::Scan(_) | Op::Values(_) | Op::Union | Op::Insert(_) | Op::Collect => {}
+        Op::Scan(_) | Op::Values(_) | Op::Union | Op::Watermark | Op::Insert(_) | Op::Collect => {}
         Op::Normalize(keys) => all(keys),
         Op::Calc { filter, projection } => projection.iter_mut().chain(filter).for_each(expr),
-        Op::Unnest { column, .. } => one(column),
+        Op::Unnest { column, .. } | Op::Retime { column, .. } => one(column),
         Op::AssignWindows(assign) => all(&mut assign.keys),
         Op::Group(group) => {
             all(&mut group.keys);
@@ -199,6 +200,12 @@ fn map_columns(op: &mut Op, left: (usize, usize), map: &dyn Fn(usize) -> usize) 
                 order(keys);
             }
         }
+        Op::SortedOver(over) => {
+            all(&mut over.keys);
+            order(&mut over.order);
+            over.calls.iter_mut().for_each(|(aggregate, _)| call(aggregate));
+        }
+        Op::Stamp(values) => values.iter_mut().for_each(expr),
         Op::SortByTime(keys) => order(keys),
         Op::Deadlines(deadlines) => deadlines.iter_mut().for_each(|deadline| one(&mut deadline.column)),
         Op::Join(join) => {

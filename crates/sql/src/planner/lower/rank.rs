@@ -15,7 +15,7 @@ use keystead_stream::Result;
 type Range = (u64, u64);
 
 impl Graph {
-    /// Plans `ROW_NUMBER()` with an upper bound among `conditions`, and removes the bounds from them.
+    /// Plans `ROW_NUMBER()`, `RANK()` or `DENSE_RANK()` with an upper bound among `conditions`, and removes the bounds from them.
     pub(super) fn top_n(&mut self, plan: &LogicalPlan, conditions: &mut Vec<Expr>) -> Result<Option<Rel>> {
         let LogicalPlan::Window(window) = plan else { return Ok(None) };
         let [only] = window.window_expr.as_slice() else { return Ok(None) };
@@ -24,6 +24,9 @@ impl Graph {
         let width = schema.fields().len();
         let all = conditions.iter().filter_map(|condition| bounds(condition, width));
         let range = all.fold((1, u64::MAX), |range, (first, last)| (first.max(range.0), last.min(range.1)));
+        if super::over::is_rank(call) && range.1 < u64::MAX {
+            return self.over(window, Some(range.1)).map(Some);
+        }
         if call.fun.name() != "row_number" || range.1 == u64::MAX {
             return Ok(None);
         }
@@ -33,12 +36,20 @@ impl Graph {
         let keys = self.convert_all(&call.params.partition_by, schema)?;
         let keys = keys.into_iter().map(|key| operands.column(key)).collect();
         let order = self.sort_keys(&call.params.order_by, schema, &mut operands)?;
-        let input = self.extend(&input, operands);
+        let mut input = self.extend(&input, operands);
+        if let ([time], (1, 1), true) = (&order[..], range, self.is_second_try) {
+            input = self.timed_by(&input, time.column);
+        }
         let ranked = self.rank(&input, keys, order, range);
         Ok(Some(self.select(&ranked, (0..width).chain([input.roles.len()]))))
     }
 
-    fn sort_keys(&self, keys: &[SortExpr], schema: &DFSchema, operands: &mut Operands) -> Result<Vec<SortKey>> {
+    pub(super) fn sort_keys(
+        &self,
+        keys: &[SortExpr],
+        schema: &DFSchema,
+        operands: &mut Operands,
+    ) -> Result<Vec<SortKey>> {
         let key = |key: &SortExpr| {
             let column = operands.column(self.convert(&key.expr, schema)?);
             Ok(SortKey { column, descending: !key.asc, nulls_first: key.nulls_first })
@@ -89,6 +100,7 @@ impl Graph {
         let mut operands = Operands::of(&input);
         let order = self.sort_keys(&sort.expr, sort.input.schema(), &mut operands)?;
         let extended = self.extend(&input, operands);
+        let extended = order.first().map(|time| self.timed_by(&extended, time.column)).unwrap_or(extended);
         let sorted = match order.split_first() {
             Some((time, rest)) if !time.descending && !self.is_updating(input.node) => {
                 match extended.roles[time.column] {

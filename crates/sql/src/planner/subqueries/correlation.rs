@@ -1,7 +1,7 @@
 //! Takes the conditions on the outer query's columns out of a subquery, so that they can become those of a join.
 
 use super::total::{Guard, Total, has_empty_set};
-use super::{columns, correlated_in, filter, project, substitute, unsupported};
+use super::{columns, correlated_in, filter, numbered, project, substitute, unsupported};
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -96,7 +96,8 @@ impl Inner {
         if self.conditions.iter().all(|condition| key(condition).is_some() || reads_only(condition, keys)) {
             return Ok(());
         }
-        let cause = "a subquery with an aggregate or DISTINCT can be tied to the outer query only by equalities";
+        let cause =
+            "a subquery with an aggregate, DISTINCT, LIMIT or OVER can be tied to the outer query only by equalities";
         Err(unsupported(cause, "join the tables, and then use GROUP BY"))
     }
 }
@@ -170,7 +171,7 @@ impl Separator<'_> {
                     let inner = self.separate(&limit.input, need)?;
                     Ok(Inner { plan: filter(inner.plan, vec![lit(false)])?, ..inner })
                 }
-                _ => Err(correlated_in("the input of LIMIT or OFFSET")),
+                _ => self.separate(&self.as_top_n(limit)?, need),
             },
             LogicalPlan::Window(window) => self.window(window, need),
             LogicalPlan::Unnest(unnest) => {
@@ -211,20 +212,49 @@ impl Separator<'_> {
         })
     }
 
-    fn window(self, window: &Window, need: Need) -> Result<Inner> {
-        let Inner { plan, conditions } = self.separate(&window.input, Need::AllRows)?;
-        let keeps_partitions = |call: &Expr| {
-            matches!(call.clone().unalias_nested().data, Expr::WindowFunction(call)
-                if conditions.iter().all(|condition| reads_only(condition, &call.params.partition_by)))
+    /// A filter on row numbers, which can be counted for each outer row.
+    fn as_top_n(self, limit: &Limit) -> Result<LogicalPlan> {
+        let (SkipType::Literal(skip), FetchType::Literal(fetch)) = (limit.get_skip_type()?, limit.get_fetch_type()?)
+        else {
+            return Err(unsupported("LIMIT and OFFSET need constants", "filter on ROW_NUMBER()"));
         };
-        if need != Need::Existence && !window.window_expr.iter().all(keeps_partitions) {
-            let cause = "a subquery with OVER can be tied to the outer query only by the columns of PARTITION BY";
-            return Err(unsupported(cause, "add the compared columns to PARTITION BY"));
+        // Projections remove the columns that only ORDER BY needs, or cast the result.
+        if let LogicalPlan::Projection(above) = &*limit.input {
+            return project(self.as_top_n(&Limit { input: above.input.clone(), ..limit.clone() })?, above.expr.clone());
         }
-        Ok(Inner {
-            plan: LogicalPlan::Window(Window::try_new(window.window_expr.clone(), Arc::new(plan))?),
-            conditions,
-        })
+        let (input, order) = match &*limit.input {
+            LogicalPlan::Sort(sort) => (&*sort.input, sort.expr.clone()),
+            LogicalPlan::Limit(_) | LogicalPlan::SubqueryAlias(_)
+                if limit.input.exists(|it| Ok(is_tied_sort(it)))? =>
+            {
+                return Err(correlated_in("the input of a LIMIT that has no ORDER BY of its own"));
+            }
+            other => (other, Vec::new()),
+        };
+        let (rows, number) = numbered(input.clone(), Vec::new(), order, self.names.next("$number"))?;
+        let bound = |count: usize| lit((count as u64).min(i64::MAX.cast_unsigned()));
+        let last = fetch.map(|fetch| number.clone().lt_eq(bound(skip.saturating_add(fetch))));
+        project(filter(rows, last.into_iter().chain([number.gt(bound(skip))]).collect())?, columns(input))
+    }
+
+    /// Adds the keys of the equalities to each `PARTITION BY`.
+    fn window(self, window: &Window, need: Need) -> Result<Inner> {
+        let inner = self.separate(&window.input, Need::AllRows)?;
+        let partitioned = |call: &Expr| {
+            let Expr::WindowFunction(mut own) = call.clone().unalias_nested().data else { return Ok(call.clone()) };
+            let keys = &mut own.params.partition_by;
+            let open = Vec::from_iter(inner.conditions.iter().filter(|condition| !reads_only(condition, keys)));
+            if need == Need::Existence || open.is_empty() {
+                return Ok(call.clone());
+            }
+            inner.check_groups(keys)?;
+            for key in open.into_iter().filter_map(key) {
+                keys.extend((!keys.contains(key)).then(|| key.clone()));
+            }
+            Ok(Expr::WindowFunction(own).alias(call.schema_name().to_string()))
+        };
+        let calls = window.window_expr.iter().map(partitioned).collect::<Result<_>>()?;
+        Ok(Inner { plan: LogicalPlan::Window(Window::try_new(calls, Arc::new(inner.plan))?), ..inner })
     }
 
     fn join(self, above: &[Guard<'_>], join: &Join, need: Need) -> Result<Inner> {
@@ -249,6 +279,10 @@ impl Separator<'_> {
         let conditions = [left.conditions, right.conditions, on].concat();
         Ok(Inner { plan: LogicalPlan::Join(join).recompute_schema()?, conditions })
     }
+}
+
+fn is_tied_sort(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Sort(_)) && !plan.all_out_ref_exprs().is_empty()
 }
 
 /// A condition that holds for each row that one of these aggregates takes in, if they all skip `NULL`.

@@ -59,12 +59,14 @@ enum Place {
 /// The rows of the outer query, to which subqueries are joined.
 pub(super) struct Outer<'a> {
     pub(super) plan: LogicalPlan,
+    /// The same before any join.
+    base: LogicalPlan,
     config: &'a dyn OptimizerConfig,
 }
 
 impl<'a> Outer<'a> {
     pub(super) fn new(plan: LogicalPlan, config: &'a dyn OptimizerConfig) -> Self {
-        Outer { plan, config }
+        Outer { base: plan.clone(), plan, config }
     }
 
     /// The rows for which all conditions hold.
@@ -102,9 +104,10 @@ impl<'a> Outer<'a> {
 
     fn scalar(&mut self, subquery: &Subquery) -> Result<Expr> {
         let plan = uncast(&subquery.subquery).unwrap_or(&subquery.subquery);
-        let total = Total::of(plan).filter(|_| !subquery.outer_ref_columns.is_empty());
+        let is_checked = |total: &Total| counts_rows(&total.values[0]);
+        let total = Total::of(plan).filter(|total| !subquery.outer_ref_columns.is_empty() || is_checked(total));
         match &total {
-            Some(total) if !total.vanishes()? && !total.is_null_without_input()? => {
+            Some(total) if is_checked(total) || !total.vanishes()? && !total.is_null_without_input()? => {
                 return Ok(self.total(total, vec![only_if(&total.passes, &total.values[0])?])?.remove(0));
             }
             None if !has_one_row(plan)? => {
@@ -231,7 +234,7 @@ impl<'a> Outer<'a> {
         // What does not depend on the outer row is computed once for each group.
         let mut parts = Vec::new();
         for expr in exprs.iter().filter(|expr| expr.any_column_refs()) {
-            match expr.contains_outer() || has_subquery(expr) {
+            match expr.contains_outer() || has_subquery(expr) || counts_rows(expr) {
                 true => parts.extend(total.aggregate.schema.columns().into_iter().map(Expr::Column)),
                 false => parts.push(expr.clone()),
             }
@@ -247,9 +250,11 @@ impl<'a> Outer<'a> {
     fn join_total(&mut self, total: &Total, parts: &[Expr]) -> Result<Vec<Expr>> {
         let names = self.config.alias_generator();
         let flat = flatten(LogicalPlan::Aggregate(total.aggregate.clone()), self.config)?.data;
-        let LogicalPlan::Aggregate(aggregate) = &flat else { unreachable!("flattening keeps an aggregate") };
-        let groups = Separator { names, allows_total: true, marks_total: true }.aggregate(aggregate, Need::AllRows)?;
-        let found = columns(&groups.plan).into_iter().nth_back(aggregate.aggr_expr.len());
+        let groups = self.separated(&flat, &|plan| {
+            let LogicalPlan::Aggregate(aggregate) = plan else { unreachable!("flattening keeps an aggregate") };
+            Separator { names, allows_total: true, marks_total: true }.aggregate(aggregate, Need::AllRows)
+        })?;
+        let found = columns(&groups.plan).into_iter().nth_back(total.aggregate.aggr_expr.len());
         let values = parts.iter().map(|part| part.clone().alias(names.next("$total"))).collect();
         let marked = |input, values: Vec<Expr>| project(input, values.into_iter().chain(found.clone()).collect());
         let inner = groups.extend(values, names, &marked)?.renamed(names)?;
@@ -266,7 +271,19 @@ impl<'a> Outer<'a> {
     fn inner(&self, subquery: &LogicalPlan, need: Need, allows_total: bool) -> Result<Inner> {
         let names = self.config.alias_generator();
         let separator = Separator { names, allows_total, marks_total: need == Need::AllRows };
-        separator.separate(&flatten(subquery.clone(), self.config)?.data, need)?.renamed(names)
+        let flat = flatten(subquery.clone(), self.config)?.data;
+        self.separated(&flat, &|plan| separator.separate(plan, need))?.renamed(names)
+    }
+
+    /// Joins the subquery with its domain only if it cannot be separated as it is.
+    fn separated(&self, plan: &LogicalPlan, separate: &dyn Fn(&LogicalPlan) -> Result<Inner>) -> Result<Inner> {
+        separate(plan).or_else(|error| {
+            if size(&self.base)?.0 * size(plan)?.0 > MAX_COPIED_NODES {
+                return Err(error);
+            }
+            let tied = super::domain::tie(plan, &self.base, is_batch(self.config), self.config.alias_generator())?;
+            separate(&tied.ok_or(error)?)
+        })
     }
 
     /// Turns a subquery's references to this query into columns. Those to queries further out remain.
@@ -319,6 +336,11 @@ fn size(plan: &LogicalPlan) -> Result<(usize, usize)> {
         Ok(nodes > MAX_COPIED_NODES)
     })?;
     Ok((nodes, null_tests))
+}
+
+/// Whether it fails on a second row. That must happen only for a group that an outer row reads.
+fn counts_rows(expr: &Expr) -> bool {
+    has(expr, &|part| matches!(part, Expr::ScalarFunction(call) if call.name() == super::forms::ONLY_ROW))
 }
 
 fn only_if(condition: &Expr, value: &Expr) -> Result<Expr> {

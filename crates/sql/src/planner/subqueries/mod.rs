@@ -5,19 +5,26 @@
 //! in savepoints has that layout.
 
 mod correlation;
+mod domain;
+mod forms;
 mod joins;
 mod nullable;
 mod total;
 
+pub(super) use forms::{ROW_TEST, standardize};
 pub(super) use nullable::NullableSubqueries;
 
 use super::errors::carry;
 use crate::syntax::refuse;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DataFusionError, Result};
+use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Distinct, Expr, Filter, Join, JoinType, LogicalPlan, Projection, Subquery};
+use datafusion::logical_expr::{
+    Distinct, Expr, ExprFunctionExt, Filter, Join, JoinType, LogicalPlan, Projection, SortExpr, Subquery, Window,
+    WindowFrame, ident,
+};
 use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use joins::Outer;
@@ -102,6 +109,12 @@ fn project(input: LogicalPlan, values: Vec<Expr>) -> Result<LogicalPlan> {
 fn filter(input: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
     let Some(condition) = conjunction(conditions) else { return Ok(input) };
     Filter::try_new(condition, Arc::new(input)).map(LogicalPlan::Filter)
+}
+
+/// Appends a row number, and returns its column.
+fn numbered(input: LogicalPlan, keys: Vec<Expr>, order: Vec<SortExpr>, name: String) -> Result<(LogicalPlan, Expr)> {
+    let number = row_number().partition_by(keys).order_by(order).window_frame(WindowFrame::new(Some(true))).build()?;
+    Ok((LogicalPlan::Window(Window::try_new(vec![number.alias(&name)], Arc::new(input))?), ident(name)))
 }
 
 fn flatten(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {

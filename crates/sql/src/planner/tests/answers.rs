@@ -103,3 +103,50 @@ fn a_window_has_the_clauses_of_the_one_that_it_names() {
     assert_eq!(plan("w FROM e WINDOW u AS (PARTITION BY k), w AS (u ORDER BY ts)"), whole);
     assert_eq!(plan("w FROM e WINDOW w AS (u ORDER BY ts), u AS (PARTITION BY k)"), whole);
 }
+
+#[test]
+fn a_volatile_value_of_an_updated_row_is_retracted_as_it_was_emitted() {
+    let groups = "SELECT k, COUNT(*) AS n, UUID() AS tag FROM e GROUP BY k HAVING RAND() < 0.5 OR MOD(COUNT(*), 4) = 0";
+    let plan = Script::with_tables().plan(&format!("SELECT COUNT(DISTINCT tag), SUM(n) FROM ({groups})")).unwrap();
+    for setup in Setup::both() {
+        assert_eq!(lines(&plan, setup).unwrap(), ["3,24"]);
+    }
+}
+
+#[test]
+fn a_window_drops_the_rows_that_the_current_watermark_shows_to_be_late() {
+    let table = "CREATE TABLE t (id INT, ts AS TO_TIMESTAMP_LTZ(id, 0), WATERMARK FOR ts AS ts)
+        WITH ('connector' = 'values', 'data' = '1; 5; 2; 6');
+        CREATE VIEW w AS SELECT *, SECOND(CURRENT_WATERMARK(ts)) AS mark FROM t;";
+    for setup in Setup::both() {
+        let rows = |query| lines(&Script::default().plan(&format!("{table} {query}")).unwrap(), setup).unwrap();
+        assert_eq!(rows("SELECT id, COALESCE(mark, 0) FROM w"), ["1,0", "2,5", "5,1", "6,5"]);
+        assert_eq!(rows("SELECT MAX(id) FROM w GROUP BY TUMBLE(ts, INTERVAL '1' SECOND)"), ["1", "5", "6"]);
+    }
+}
+
+#[test]
+fn no_row_is_late_by_the_right_sides_time_after_an_interval_join() {
+    let rows = |query: &str, setup| {
+        let view = "CREATE VIEW p AS SELECT a.id, b.ts FROM e a JOIN e b
+            ON a.k = b.k AND b.ts BETWEEN a.ts - INTERVAL '10' MINUTE AND a.ts;";
+        lines(&Script::with_tables().plan(&format!("{view} {query}")).unwrap(), setup).unwrap()
+    };
+    for from in ["p", "p JOIN r ON r.ts BETWEEN p.ts AND p.ts + INTERVAL '2' MINUTE"] {
+        let expected = rows(&format!("SELECT SUM(id) FROM {from} GROUP BY FLOOR(p.ts TO MINUTE)"), Setup::batched());
+        let windowed = format!("SELECT SUM(id) FROM {from} GROUP BY TUMBLE(p.ts, INTERVAL '1' MINUTE)");
+        Setup::both().into_iter().for_each(|setup| assert_eq!(rows(&windowed, setup), expected));
+    }
+}
+
+#[test]
+fn ranks_in_the_order_of_time_are_never_updated() {
+    let script = "CREATE TABLE t (id INT, ts AS TO_TIMESTAMP_LTZ(id, 0), WATERMARK FOR ts AS ts - INTERVAL '2' SECOND)
+        WITH ('connector' = 'values', 'data' = '2; 1; 2; 2; 9; 9');
+        SELECT id, RANK() OVER w, DENSE_RANK() OVER w FROM t WINDOW w AS (ORDER BY ts)";
+    let plan = Script::default().plan(script).unwrap();
+    assert!(plan.nodes.iter().all(|node| !node.updating));
+    for setup in Setup::both() {
+        assert_eq!(lines(&plan, setup).unwrap(), ["1,1,1", "2,2,2", "2,2,2", "2,2,2", "9,5,3", "9,5,3"]);
+    }
+}

@@ -1,31 +1,39 @@
-//! The acceptance cases in `../shared/streams/cases`, whose results come from Apache Flink.
+//! The acceptance cases in `../shared/streams`, whose results come from Apache Flink.
 //!
 //! `KEYSTEAD_SQL_CASES` and `KEYSTEAD_SQL_DATA` name other folders of cases and of their `${DATA}`;
 //! `KEYSTEAD_SQL_CASE` picks the cases whose names start with it, and prints their plans.
 
-use super::{Script, assert_none, explain, result_columns, run};
+use super::{Script, assert_none, explain, result_columns, run_at};
 use crate::data::{Column, SqlType, json};
 use keystead_stream::testing::Setup;
-use keystead_stream::{Error, Result};
+use keystead_stream::{Error, Result, Timestamp};
 use serde_json::{Map, Value as Json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// Some cases expect their rows to lie in the past.
+const NOW: Timestamp = Timestamp(1_800_000_000_000);
+
 #[test]
 fn the_small_cases_give_flinks_results() {
-    check_cases(false, &[Setup::restoring(), Setup::batched()]);
+    check_cases("streams/cases", false, &[Setup::restoring(), Setup::batched()]);
+}
+
+#[test]
+fn the_further_cases_give_flinks_results() {
+    check_cases("streams/more-cases", false, &[Setup::restoring(), Setup::batched()]);
 }
 
 #[test]
 #[ignore = "takes minutes in an unoptimised build"]
 fn the_cases_on_real_data_give_flinks_results() {
-    check_cases(true, &[Setup::batched()]);
+    check_cases("streams/cases", true, &[Setup::batched()]);
 }
 
-fn check_cases(reads_data: bool, setups: &[Setup]) {
+fn check_cases(set: &str, reads_data: bool, setups: &[Setup]) {
     let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
     let folder = |variable, default| std::env::var_os(variable).map_or_else(|| shared.join(default), PathBuf::from);
-    let (cases, data) = (folder("KEYSTEAD_SQL_CASES", "streams/cases"), folder("KEYSTEAD_SQL_DATA", "data"));
+    let (cases, data) = (folder("KEYSTEAD_SQL_CASES", set), folder("KEYSTEAD_SQL_DATA", "data"));
     if !keystead_testkit::require("shared", cases.is_dir()) {
         return;
     }
@@ -65,7 +73,7 @@ fn check(case: &Path, job: &str, setups: &[Setup], shows_plan: bool) -> Result<(
     let expected = read(&expected(case)?)?;
     for setup in setups {
         let mut lines = Vec::new();
-        run(&plan, *setup)?.iter().for_each(|row| json::write_object(&mut lines, row, columns));
+        run_at(&plan, *setup, Some(NOW))?.iter().for_each(|row| json::write_object(&mut lines, row, columns));
         let actual = read(&lines)?;
         let same = actual.iter().zip(&expected).take_while(|(actual, expected)| is_close(actual, expected)).count();
         if same < actual.len().max(expected.len()) {

@@ -21,7 +21,7 @@ use crate::functions::Functions;
 use crate::plan::Plan;
 use crate::syntax::{self, Alteration, CatalogStatement, Statement};
 use keystead_stream::testing::Setup;
-use keystead_stream::{Error, Result};
+use keystead_stream::{Error, Result, Timestamp};
 
 /// The tables that most tests read.
 const TABLES: &str = include_str!("tables.sql");
@@ -44,6 +44,8 @@ impl Script {
     /// Applies the definitions and settings, and plans the other statements. Returns the last plan.
     fn execute(&mut self, text: &str, parameters: &[Parameter]) -> Result<Option<Plan>> {
         let (functions, mut last) = (Functions::default(), None);
+        // No statement runs if one has a syntax error.
+        syntax::parse(text)?;
         let mut database = None;
         for written in syntax::Written::all(text)? {
             let statement = written
@@ -96,7 +98,14 @@ fn result_columns(plan: &Plan) -> &[Column] {
 
 /// The final rows: in the order of their emission if nothing is retracted, else sorted.
 fn run(plan: &Plan, setup: Setup) -> Result<Vec<Row>> {
-    let changes = testing::run(plan, &Functions::default(), setup)?;
+    run_at(plan, setup, None)
+}
+
+fn run_at(plan: &Plan, setup: Setup, now: Option<Timestamp>) -> Result<Vec<Row>> {
+    let mut harness = testing::start(plan, &Functions::default(), setup)?;
+    now.map(|now| harness.set_time(now)).transpose()?;
+    harness.run_to_end()?;
+    let changes = testing::take(&mut harness, plan)?;
     if plan.nodes.last().unwrap().updating {
         return Ok(testing::apply(changes));
     }

@@ -7,12 +7,16 @@
 mod names;
 mod outputs;
 mod source;
+mod wildcards;
+
+pub(super) use source::has;
 
 use super::environment::Provider;
+use super::errors::NO_QUALIFIER;
 use super::scopes::{alias_mut, factors};
 use crate::syntax::visit;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::common::{self, Column};
+use datafusion::common::{self, DFSchemaRef};
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{
@@ -28,7 +32,7 @@ use std::sync::Arc;
 const MARK: &str = "$table ";
 
 /// The columns of the tables in `FROM`, by their numbers.
-type Columns = BTreeMap<usize, Vec<Column>>;
+type Columns = BTreeMap<usize, DFSchemaRef>;
 
 /// Whether DataFusion may have taken a name that is ambiguous in a subquery for a column of the outer query.
 pub(super) fn skips_ambiguous_name(plan: &LogicalPlan) -> bool {
@@ -47,11 +51,17 @@ pub(super) fn skips_ambiguous_name(plan: &LogicalPlan) -> bool {
     matches!(search, Ok(TreeNodeRecursion::Stop))
 }
 
-/// The query with its keys named.
+/// Whether DataFusion may have failed on `row.*`, on a name that `*` repeats, or on a field of an outer query's row.
+pub(super) fn may_be_spelled_out(error: &Error) -> bool {
+    let causes = [NO_QUALIFIER, "Qualified wildcard", "unique expression names", "ambiguous", "Nested identifiers"];
+    causes.iter().any(|cause| error.cause().contains(cause))
+}
+
+/// The query with its keys named. With `spells_out`, the forms of [`may_be_spelled_out`] are replaced too.
 ///
 /// Only planning shows a table's columns, and it stops at the first name that it cannot resolve. So planning and naming
 /// alternate until nothing changes. The caller's own planning reports any error that remains.
-pub(super) fn with_named_keys(mut query: Query, provider: &Provider<'_>) -> Result<Query> {
+pub(super) fn with_named_keys(mut query: Query, provider: &Provider<'_>, spells_out: bool) -> Result<Query> {
     let (mut marks, recorder) = (Marks(0), Arc::new(Recorder::default()));
     visit(&mut query, &mut marks)?;
     let relations = [&[recorder.clone() as Arc<dyn RelationPlanner>], &provider.relations[..]].concat();
@@ -63,7 +73,7 @@ pub(super) fn with_named_keys(mut query: Query, provider: &Provider<'_>) -> Resu
         drop(provider.planner().sql_statement_to_plan(Statement::Query(Box::new(named.clone()))));
         let (mut next, columns) = (query.clone(), recorder.0.lock());
         crate::budget::allow_inputs(columns.len() - known);
-        names::resolve(&mut next, &columns, provider.environment)?;
+        names::resolve(&mut next, &columns, &provider, spells_out)?;
         if std::mem::replace(&mut named, next) == named {
             break;
         }
@@ -130,7 +140,7 @@ impl RelationPlanner for Recorder {
         let Some(number) = unmark(&mut factor) else { return Ok(RelationPlanning::Original(Box::new(factor))) };
         keystead_sql_exec::budget::check().map_err(super::carry)?;
         let plan = context.plan(factor)?;
-        self.0.lock().insert(number, plan.schema().columns());
+        self.0.lock().insert(number, Arc::clone(plan.schema()));
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
     }
 }

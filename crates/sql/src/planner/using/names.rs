@@ -1,9 +1,9 @@
 //! Walks each clause of a query with the columns that it can see, and qualifies the bare names of keys.
 
 use super::outputs::{Outputs, Preferred};
-use super::source::{Meaning, Source, identifier};
-use super::{Columns, number_of};
-use crate::planner::environment::Environment;
+use super::source::{Meaning, Source};
+use super::{Columns, number_of, wildcards};
+use crate::planner::environment::Provider;
 use crate::planner::normalize::{constraint_mut, flow, upper_name};
 use crate::syntax::{Name, refuse, visit, visit_expressions};
 use datafusion::sql::sqlparser::ast::{
@@ -18,14 +18,15 @@ use std::ops::ControlFlow;
 /// An estimate for one node of a copied expression, in all the trees that hold it at once.
 const COPIED_BYTES: usize = 8 << 10;
 
-pub(super) fn resolve(query: &mut Query, columns: &Columns, environment: &Environment) -> Result<()> {
-    Scope { columns, environment, source: &Source::default(), outer: None }.query(query)
+pub(super) fn resolve(query: &mut Query, columns: &Columns, provider: &Provider<'_>, spells_out: bool) -> Result<()> {
+    Scope { columns, provider, spells_out, source: &Source::default(), outer: None }.query(query)
 }
 
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     columns: &'a Columns,
-    environment: &'a Environment,
+    provider: &'a Provider<'a>,
+    spells_out: bool,
     source: &'a Source,
     outer: Option<&'a Scope<'a>>,
 }
@@ -57,10 +58,14 @@ impl Scope<'_> {
             source = source.beside(&self.joins(from, &source)?);
         }
         let scope = self.inside(&source);
+        source.name_merged_keys(&mut select.projection);
         scope.clause(&mut select.projection)?;
         scope.clause(&mut select.selection)?;
         scope.clause(&mut select.named_window)?;
         source.expand(select, order, &|expr| self.call(expr).is_none());
+        if self.spells_out && !source.is_partial {
+            wildcards::spell_out(&mut select.projection, &source, self.provider)?;
+        }
 
         let outputs = Outputs::new(&select.projection, &source);
         let grouping = outputs.for_group_by(select);
@@ -95,7 +100,11 @@ impl Scope<'_> {
     fn table(&self, factor: &mut TableFactor, before: &Source) -> Result<Source> {
         match factor {
             TableFactor::NestedJoin { table_with_joins, alias: None } => return self.joins(table_with_joins, before),
-            TableFactor::NestedJoin { table_with_joins, .. } => drop(self.joins(table_with_joins, before)?),
+            TableFactor::NestedJoin { table_with_joins, .. } => {
+                if !self.joins(table_with_joins, before)?.merged.is_empty() {
+                    return Err(refuse("a right or full join with `USING` cannot have an alias", "use a subquery"));
+                }
+            }
             TableFactor::Derived { lateral: false, subquery, .. } => self.query(subquery)?,
             TableFactor::Derived { .. } | TableFactor::UNNEST { .. } => self.inside(before).clause(factor)?,
             _ => self.subqueries(factor)?,
@@ -120,20 +129,35 @@ impl Scope<'_> {
         let Expr::Function(call) = expr else { return None };
         match upper_name(&call.name).to_lowercase() {
             _ if call.over.is_some() => Some(Call::Window),
-            name if self.environment.state.aggregate_functions().contains_key(&name) => Some(Call::Aggregate),
+            name if self.provider.environment.state.aggregate_functions().contains_key(&name) => Some(Call::Aggregate),
             name => is_volatile(&name).then_some(Call::Volatile),
         }
+    }
+
+    /// A name such as `table.row.field` in the form that DataFusion also reads for a row of an outer query.
+    fn nested_field(&self, parts: &[Ident]) -> Option<Expr> {
+        let sources = std::iter::successors(Some(self), |scope| scope.outer).map(|scope| scope.source);
+        let (root, fields) = sources.take_while(|source| !source.is_partial).find_map(|source| {
+            let qualified = Expr::CompoundIdentifier(parts.get(..2)?.to_vec());
+            if source.columns.iter().any(|column| super::source::names_column(&qualified, column)) {
+                return Some((qualified, &parts[2..]));
+            }
+            let is_column = matches!(source.meaning(&parts[0].value), Meaning::Column(_));
+            is_column.then(|| (Expr::Identifier(parts[0].clone()), &parts[1..]))
+        })?;
+        Some(fields.iter().fold(root, |row, name| wildcards::field(row, &name.value)))
     }
 
     /// The column of a name that stands for a key.
     fn key(&self, name: &Ident) -> Result<Option<Expr>> {
         let sources = std::iter::successors(Some(self), |scope| scope.outer).map(|scope| scope.source);
-        let meanings = sources.take_while(|source| !source.is_partial).map(|source| source.meaning(&name.value));
-        let mut meanings = meanings.filter(|meaning| !matches!(meaning, Meaning::Nothing));
+        let meanings =
+            sources.take_while(|source| !source.is_partial).map(|source| (source, source.meaning(&name.value)));
+        let mut meanings = meanings.filter(|(_, meaning)| !matches!(meaning, Meaning::Nothing));
         match meanings.next() {
-            Some(Meaning::Key(column)) => Ok(Some(identifier(column))),
+            Some((source, Meaning::Key(column))) => Ok(Some(source.key_value(column))),
             // DataFusion would take the outer query's column.
-            Some(Meaning::Ambiguous) if meanings.any(|meaning| matches!(meaning, Meaning::Column(_))) => {
+            Some((_, Meaning::Ambiguous)) if meanings.any(|(_, meaning)| matches!(meaning, Meaning::Column(_))) => {
                 let error =
                     refuse(format!("the column `{}` is ambiguous", name.value), "put its table's name before it");
                 Err(error.at(Name::new("", name.span.start).location()))
@@ -174,7 +198,7 @@ impl Clause<'_> {
 }
 
 /// The budget counts each copy, because they multiply in nested subqueries.
-fn copy(value: &Expr) -> Result<Expr> {
+pub(super) fn copy(value: &Expr) -> Result<Expr> {
     let mut copy = value.clone();
     visit_expressions(&mut copy, &mut |_| flow(budget::charge(COPIED_BYTES)))?;
     Ok(copy)
@@ -200,6 +224,11 @@ impl VisitorMut for Clause<'_> {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         self.calls.pop_if(|_| self.scope.call(expr).is_some());
+        if let (Expr::CompoundIdentifier(parts), 0, true) = (&*expr, self.queries, self.scope.spells_out)
+            && let Some(field) = self.scope.nested_field(parts)
+        {
+            *expr = field;
+        }
         let (Expr::Identifier(name), 0) = (&*expr, self.queries) else { return ControlFlow::Continue(()) };
         flow(self.replacement(name).map(|new| new.into_iter().for_each(|new| *expr = new)))
     }

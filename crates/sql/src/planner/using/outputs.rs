@@ -37,13 +37,13 @@ impl<'a> Outputs<'a> {
     pub(super) fn for_group_by(&self, select: &Select) -> Preferred {
         self.preferred(true, &|name, output| match output {
             Output::Alias(_) => self.is_only_alias(name),
-            Output::Column(column) => !self.is_grouped(column, select),
+            Output::Column(column) => !self.is_grouped(column, select) && !self.source.is_merged(name),
         })
     }
 
     /// For `HAVING`, where a grouped key comes first.
     pub(super) fn for_groups(&self, select: &Select) -> Preferred {
-        self.preferred(false, &|name, _| !self.is_grouped_key(name, select))
+        self.preferred(false, &|name, _| !self.is_grouped_key(name, select) && !self.source.is_merged(name))
     }
 
     /// For a name that is a whole key of `ORDER BY` or `DISTINCT ON`.
@@ -57,6 +57,7 @@ impl<'a> Outputs<'a> {
             |name: &str| select.distinct.is_none() && (!has_groups(select) || self.is_grouped_key(name, select));
         self.preferred(finds_aliases, &|name, output| match output {
             Output::Alias(_) => true,
+            Output::Column(_) if self.source.is_merged(name) => false,
             Output::Column(column) => self.source.value_of(column) == *column || !has_key(name),
         })
     }

@@ -1,13 +1,14 @@
 //! The columns of a `FROM`, and which of them are one key.
 
-use crate::planner::normalize::{constraint_mut, distinct_name};
+use crate::expr::rewrite::calls::call;
+use crate::planner::normalize::{constraint_mut, distinct_name, merges_keys};
 use crate::syntax::visit_expressions;
-use datafusion::common::Column;
+use datafusion::common::{Column, DFSchema, DFSchemaRef};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, OrderByExpr, Select, SelectItem,
     SelectItemQualifiedWildcardKind, Value,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 #[derive(Clone)]
@@ -20,10 +21,14 @@ struct Key {
 
 #[derive(Clone, Default)]
 pub(super) struct Source {
-    columns: Vec<Column>,
+    pub(super) columns: Vec<Column>,
+    /// The columns of `*` in standard SQL, where the keys of a join come first.
+    standard: Vec<Column>,
+    /// The values of the keys of right and full joins, by their leftmost columns.
+    pub(super) merged: BTreeMap<Column, Expr>,
     /// Those of a nested join come before those of the join around it.
     keys: Vec<Key>,
-    tables: usize,
+    tables: Vec<DFSchemaRef>,
     /// Whether one of its tables has not been planned.
     pub(super) is_partial: bool,
 }
@@ -38,20 +43,24 @@ pub(super) enum Meaning<'a> {
 }
 
 impl Source {
-    pub(super) fn of_table(columns: Option<&Vec<Column>>) -> Source {
-        Source {
-            columns: columns.cloned().unwrap_or_default(),
-            keys: Vec::new(),
-            tables: 1,
-            is_partial: columns.is_none(),
-        }
+    pub(super) fn of_table(schema: Option<&DFSchemaRef>) -> Source {
+        let (columns, tables) = (schema.map(|it| it.columns()).unwrap_or_default(), Vec::from_iter(schema.cloned()));
+        Source { standard: columns.clone(), columns, tables, is_partial: schema.is_none(), ..Source::default() }
+    }
+
+    pub(super) fn schema(&self) -> DFSchema {
+        let mut all = DFSchema::empty();
+        self.tables.iter().for_each(|table| all.merge(table));
+        all
     }
 
     pub(super) fn beside(&self, right: &Source) -> Source {
         Source {
             columns: [&self.columns[..], &right.columns].concat(),
             keys: [&self.keys[..], &right.keys].concat(),
-            tables: self.tables + right.tables,
+            standard: [&self.standard[..], &right.standard].concat(),
+            merged: self.merged.clone().into_iter().chain(right.merged.clone()).collect(),
+            tables: [&self.tables[..], &right.tables].concat(),
             is_partial: self.is_partial || right.is_partial,
         }
     }
@@ -85,6 +94,7 @@ impl Source {
     pub(super) fn join(&self, right: &Source, operator: &mut JoinOperator) -> Source {
         let mut both = self.beside(right);
         let is_optional = matches!(operator, JoinOperator::Left(_) | JoinOperator::LeftOuter(_));
+        let merges = merges_keys(operator);
         let Some(constraint) = constraint_mut(operator).filter(|_| !both.is_partial) else { return both };
         let names: BTreeSet<&str> = match &*constraint {
             JoinConstraint::Using(names) => {
@@ -109,15 +119,60 @@ impl Source {
         };
         // It finds a key among two columns at most, and makes any join without keys a cross join.
         let is_long = |name: &&str| self.named(name).count() > 2 || right.named(name).count() > 2;
-        if names.iter().any(is_long) || keys.is_empty() && is_optional {
+        let mut first: Vec<Column> = keys.iter().map(|key| key.left.clone()).collect();
+        first.sort_by_key(|key| match &*constraint {
+            JoinConstraint::Using(names) => names
+                .iter()
+                .flat_map(|name| &name.0)
+                .position(|it| it.as_ident().is_some_and(|it| it.value == key.name)),
+            _ => self.standard.iter().position(|column| column == key),
+        });
+        both.standard.retain(|column| keys.iter().all(|key| key.left != *column && key.right != *column));
+        both.standard.splice(..0, first);
+        for key in keys.iter().filter(|_| merges) {
+            both.merged
+                .insert(key.left.clone(), call("coalesce", [self.key_value(&key.left), right.key_value(&key.right)]));
+        }
+        if names.iter().any(is_long) || keys.is_empty() && is_optional || merges || !both.merged.is_empty() {
             let binary = |left, op, right| Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
-            let equalities =
-                keys.iter().map(|key| binary(identifier(&key.left), BinaryOperator::Eq, identifier(&key.right)));
+            let equalities = keys
+                .iter()
+                .map(|key| binary(self.key_value(&key.left), BinaryOperator::Eq, right.key_value(&key.right)));
             let all = equalities.reduce(|left, right| binary(left, BinaryOperator::And, right));
             *constraint = JoinConstraint::On(all.unwrap_or_else(|| Expr::value(Value::Boolean(true))));
         }
         both.keys.extend(keys);
         both
+    }
+
+    /// The value of the key with this leftmost column.
+    pub(super) fn key_value(&self, column: &Column) -> Expr {
+        self.merged.get(column).cloned().unwrap_or_else(|| identifier(column))
+    }
+
+    pub(super) fn is_merged(&self, name: &str) -> bool {
+        matches!(self.meaning(name), Meaning::Key(column) if self.merged.contains_key(column))
+    }
+
+    /// Replaces `*` over a right or full join, and lets a selected key keep its name when it becomes an expression.
+    pub(super) fn name_merged_keys(&self, items: &mut Vec<SelectItem>) {
+        if self.is_partial || self.merged.is_empty() {
+            return;
+        }
+        let of_column = |column: &Column| match self.merged.get(column) {
+            Some(value) => {
+                SelectItem::ExprWithAlias { expr: value.clone(), alias: Ident::with_quote('`', &column.name) }
+            }
+            None => SelectItem::UnnamedExpr(identifier(column)),
+        };
+        let named = items.drain(..).flat_map(|item| match item {
+            SelectItem::Wildcard(_) => self.standard.iter().map(of_column).collect(),
+            SelectItem::UnnamedExpr(Expr::Identifier(name)) if self.is_merged(&name.value) => {
+                vec![SelectItem::ExprWithAlias { expr: Expr::Identifier(name.clone()), alias: name }]
+            }
+            other => vec![other],
+        });
+        *items = named.collect();
     }
 
     /// The column that has a key's value in every row. It is the column itself where that does.
@@ -143,7 +198,7 @@ impl Source {
         let is_plain =
             |item: &SelectItem| matches!(item, SelectItem::Wildcard(options) if options.to_string().is_empty());
         let items = &mut select.projection;
-        if self.is_partial || self.tables < 2 || !items.iter().any(is_plain) {
+        if self.is_partial || self.tables.len() < 2 || !items.iter().any(is_plain) {
             return;
         }
         let columns: Vec<_> = self.wildcard().map(|column| identifier(self.value_of(column))).collect();
@@ -182,7 +237,7 @@ impl Source {
     }
 }
 
-fn has(expr: &Expr, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
+pub(in crate::planner) fn has(expr: &Expr, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
     let mut is_found = false;
     // The walk fails only if the callback does.
     let _ = visit_expressions(&mut expr.clone(), &mut |part| {

@@ -1,11 +1,13 @@
 //! Table functions. A call gives an array of rows, so `LATERAL TABLE(f(x))` is planned as `UNNEST(f(x))`.
 
 use crate::expr::rewrite::calls::call;
+use crate::functions::{Functions, udf};
 use crate::planner::environment::Environment;
 use crate::planner::errors::{carry, explain_error};
 use crate::planner::extension::{Kind, Relation};
 use crate::planner::normalize::upper_name;
 use crate::planner::relations::Scope;
+use crate::planner::using::has;
 use crate::syntax::{invalid, refuse, unknown};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{self, DFSchema, UnnestOptions};
@@ -19,6 +21,8 @@ use keystead_sql_exec::functions::workers::FunctionKind;
 use keystead_stream::{Error, Result};
 use std::sync::Arc;
 
+/// The function that numbers the rows of `UNNEST`.
+pub(in crate::planner) const ORDINALITY: &str = "with ordinality";
 const ELEMENTS: &str = "$elements";
 
 fn parts(expr: &Expr) -> Option<(&ObjectName, &[FunctionArg])> {
@@ -86,8 +90,9 @@ impl RelationPlanner for BatchTables {
         factor: TableFactor,
         context: &mut dyn RelationPlannerContext,
     ) -> common::Result<RelationPlanning> {
+        let is_own = |name: String| name == ORDINALITY || name.starts_with(&FunctionKind::Table.key(""));
         let is_call =
-            |array| parts(array).is_some_and(|(name, _)| name.to_string().starts_with(&FunctionKind::Table.key("")));
+            |array: &Expr| parts(array).is_some_and(|(name, _)| is_own(name.to_string())) || reads_columns(array);
         match &factor {
             TableFactor::UNNEST { array_exprs, alias, .. } if array_exprs.iter().any(is_call) => {
                 let plan = Scope { environment: &self.0, context }.elements(array_exprs.clone(), alias.clone());
@@ -98,23 +103,42 @@ impl RelationPlanner for BatchTables {
     }
 }
 
+/// Whether it names a column, and has no subquery whose column that might be.
+fn reads_columns(array: &Expr) -> bool {
+    let is_query = |part: &Expr| matches!(part, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. });
+    has(array, &|part| matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_))) && !has(array, &is_query)
+}
+
+/// The refusal of an `UNNEST` that reads other columns than those of the tables before it.
+pub(in crate::planner) fn check_scope(array: &df::Expr, left: &DFSchema) -> Result<()> {
+    let is_foreign =
+        |part: &df::Expr| Ok(matches!(part, df::Expr::OuterReferenceColumn(_, it) if !left.has_column(it)));
+    if array.exists(is_foreign).map_err(explain_error)? {
+        let remedy = "write FROM t CROSS JOIN UNNEST(column), or in a subquery FROM (SELECT t.column AS a), UNNEST(a)";
+        return Err(refuse("UNNEST can read only the tables that it is joined to", remedy));
+    }
+    Ok(())
+}
+
 fn array_of(plan: &LogicalPlan) -> Option<&df::Expr> {
     if let Kind::Elements(array) = &*Relation::of(plan)?.kind { Some(array) } else { None }
 }
 
-pub(in crate::planner) fn unnest_all(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(in crate::planner) fn unnest_all(plan: LogicalPlan, functions: &Functions) -> Result<LogicalPlan> {
     let replace = |plan: LogicalPlan| {
         let unnested = if let Some(array) = array_of(&plan) {
-            unnest(LogicalPlanBuilder::empty(true), array, plan.schema(), false)?
+            unnest(LogicalPlanBuilder::empty(true), array, plan.schema(), false, functions)?
         } else if let LogicalPlan::Join(join) = &plan
             && let Some(array) = array_of(&join.right)
         {
             let (filter, is_outer) =
                 (join.filter.clone().filter(|it| *it != df::lit(true)), join.join_type == JoinType::Left);
             if !join.on.is_empty() || join.join_type != JoinType::Inner && (!is_outer || filter.is_some()) {
-                return Err(carry(invalid("a table function needs a comma, JOIN with ON, or LEFT JOIN with ON TRUE")));
+                return Err(carry(invalid(
+                    "UNNEST or a table function needs a comma, JOIN with ON, or LEFT JOIN with ON TRUE",
+                )));
             }
-            let rows = unnest(Arc::clone(&join.left).into(), array, join.right.schema(), is_outer)?;
+            let rows = unnest(Arc::clone(&join.left).into(), array, join.right.schema(), is_outer, functions)?;
             filter.into_iter().try_fold(rows, LogicalPlanBuilder::filter)?
         } else {
             return Ok(Transformed::no(plan));
@@ -129,12 +153,23 @@ fn unnest(
     array: &df::Expr,
     right: &DFSchema,
     is_outer: bool,
+    functions: &Functions,
 ) -> common::Result<LogicalPlanBuilder> {
     let own = |expr| match expr {
         df::Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(df::Expr::Column(column))),
         other => Ok(Transformed::no(other)),
     };
-    let (array, columns, elements) = (array.clone().transform(own)?.data, left.schema().columns(), df::ident(ELEMENTS));
+    check_scope(array, left.schema()).map_err(carry)?;
+    let (mut array, columns, elements) =
+        (array.clone().transform(own)?.data, left.schema().columns(), df::ident(ELEMENTS));
+    let ty = SqlType::from_arrow(&array.get_type(left.schema())?).map_err(carry)?;
+    if let SqlType::Multiset(_) = ty {
+        array = udf::new("multiset elements", functions).call(vec![array]);
+    }
+    if !matches!(ty, SqlType::Array(element) | SqlType::Multiset(element) if matches!(*element, SqlType::Row(_))) {
+        // This makes rows of other elements. Their last field is not read.
+        array = udf::new(ORDINALITY, functions).call(vec![array]);
+    }
     let SqlType::Array(row) = SqlType::from_arrow(&array.get_type(left.schema())?).map_err(carry)? else {
         return common::plan_err!("a table function returns an array");
     };

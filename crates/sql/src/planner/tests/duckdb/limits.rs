@@ -39,8 +39,9 @@ fn deep_subqueries_are_planned() {
         })
     }));
     // DataFusion's checks still apply.
-    let several = nested("SELECT a FROM t WHERE a IN (#)", "SELECT (SELECT a FROM t u WHERE u.a = t.id) FROM t", 22);
-    assert!(engines.batch(&several).unwrap_err().cause.contains("must be aggregated"));
+    let sorted = "SELECT a FROM t ORDER BY (SELECT MAX(id) FROM t u WHERE u.a = t.id) LIMIT 1";
+    let refused = nested("SELECT a FROM t WHERE a IN (#)", sorted, 22);
+    assert!(engines.batch(&refused).unwrap_err().cause.contains("can only be used in"));
 }
 
 /// A savepoint of 0.1.1 has these operators.

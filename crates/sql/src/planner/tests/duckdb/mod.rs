@@ -149,7 +149,6 @@ fn fixed_queries_give_standard_rows() {
         }
     }
     assert_none(problems);
-    // A stream has no such window.
     let unread = "SELECT id FROM t WHERE EXISTS (SELECT ROW_NUMBER() OVER (ORDER BY id) FROM u WHERE u.a = t.id)";
     assert_eq!(engines.batch(unread).map(sorted).unwrap(), ["1", "3"]);
     let first = "SELECT DISTINCT ON (b) id FROM u WHERE u.a = t.a";

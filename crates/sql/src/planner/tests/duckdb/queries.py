@@ -95,7 +95,7 @@ class Queries(Expressions):
     def unordered(self, kinds: list[str]) -> Relation:
         operators = []
         while self.spend(0.3 if operators else 0.12):
-            operators.append(self.pick(["UNION", "UNION ALL", "INTERSECT", "EXCEPT"]))
+            operators.append(self.pick(["UNION", "UNION ALL", "INTERSECT", "EXCEPT", "INTERSECT ALL", "EXCEPT ALL"]))
         text, columns = self.select(kinds, [])
         return text + "".join(f" {operator} {self.select(kinds, [])[0]}" for operator in operators), columns
 
@@ -135,7 +135,7 @@ class Queries(Expressions):
         operands = [self.column(kind, left) + self.maybe(" + 1", 0.1 * (kind == INT)), other]
         self.random.shuffle(operands)
         operators = ["="] * 4 + ["IS NOT DISTINCT FROM"]
-        if not wants_equality or self.chance(0.05):
+        if not wants_equality or self.chance(0.5):
             operators += ["<", ">=", "<>"]
         return f" {self.pick(operators)} ".join(operands)
 
@@ -213,7 +213,8 @@ class Queries(Expressions):
         table, columns = self.table()
         columns = [column for column in columns if column.text != "n"][-3:]
         partition = self.maybe(f"PARTITION BY {self.pick(columns).text} ", 0.8)
-        number = f"ROW_NUMBER() OVER ({partition}{self.order([column.text for column in columns])})"
+        function = self.pick(["ROW_NUMBER", "RANK", "DENSE_RANK"])
+        number = f"{function}() OVER ({partition}{self.order([column.text for column in columns])})"
         bound = self.pick(["= 1", "= 2", "<= 2", "< 4"])
         text = f"SELECT * FROM (SELECT {names(columns)}, {number} AS n FROM {table}) WHERE n {bound}"
         return text, [*columns, Term("n", INT)]

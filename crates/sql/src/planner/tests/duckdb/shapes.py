@@ -10,6 +10,10 @@ COLUMNS = {"t": ["id", "a", "b"], "u": ["id", "a", "b"], "v": ["id", "a", "c"]}
 WINDOWS = [
     "ROW_NUMBER() OVER ({partition} ORDER BY {all})",
     "RANK() OVER ({partition} ORDER BY {key})",
+    "DENSE_RANK() OVER ({partition} ORDER BY {key} DESC)",
+    "LAG({key}, 2) OVER ({partition} ORDER BY {all})",
+    "MIN(r) OVER ({partition} ORDER BY {all} ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING)",
+    "COUNT(r) OVER ({partition} ORDER BY CAST(FLOOR({key}) AS INT) DESC RANGE BETWEEN 1 PRECEDING AND 2 FOLLOWING)",
     "LEAD({key}) OVER ({partition} ORDER BY {all})",
     "COUNT(*) OVER ({partition})",
     "SUM({key}) OVER ({partition} ORDER BY {key})",
@@ -55,7 +59,7 @@ class Shapes:
             p, q, r = self.random.sample(COLUMNS[name], 3)
             return f"(SELECT {p} AS p, {q} AS q, {r} AS r FROM {name})"
         x, y = (f"{self.relation(below)} AS {alias}" for below, alias in [(depth - 1, "x"), (depth // 3, "y")])
-        operator = self.pick([self.join] * 4 + [self.exists] * 2 + [self.window] * 2 + [self.simple] * 4)
+        operator = self.pick([self.join, self.simple] * 4 + [self.exists, self.lateral] * 2 + [self.window] * 3)
         return f"({operator(x, y)})"
 
     def tie(self) -> str:
@@ -71,12 +75,15 @@ class Shapes:
         )
         return f"SELECT {p} AS p, {q} AS q, {r} AS r FROM {x} {kind} JOIN {y} ON {self.tie()}"
 
+    def lateral(self, x: str, y: str) -> str:
+        top = f"SELECT * FROM {y} WHERE {self.tie()} ORDER BY {self.order()}{self.limit()}"
+        return f"SELECT x.p, z.q, z.r FROM {x} {self.pick(['', 'LEFT'])} JOIN LATERAL ({top}) AS z ON TRUE"
+
     def exists(self, x: str, y: str) -> str:
         tests = [f"EXISTS (SELECT 1 FROM {y} WHERE {self.tie()})", f"x.{self.key()} IN (SELECT y.p FROM {y})"]
         return f"SELECT * FROM {x} WHERE {self.pick(['', '', 'NOT ', 'NOT ', 'x.q = 1 OR '])}{self.pick(tests)}"
 
     def window(self, x: str, _: str) -> str:
-        self.is_streamable = False
         partition = self.pick(["", "PARTITION BY p", "PARTITION BY q"])
         call = self.pick(WINDOWS).format(partition=partition, key=self.key(), all=self.order())
         return (
@@ -93,6 +100,9 @@ class Shapes:
                 f"SELECT * FROM {x} ORDER BY {self.order()}{self.limit()}",
                 f"SELECT * FROM {x} ORDER BY {self.order()}{self.limit()}",
                 f"SELECT * FROM {x} {self.pick(['UNION ALL', 'UNION', 'EXCEPT'])} SELECT * FROM {y}",
+                f"SELECT p, 1 AS q, 2 AS r FROM {x} {self.pick(['EXCEPT', 'INTERSECT'])} ALL SELECT q, 1, 2 FROM {y}",
+                f"SELECT p, x.q, y.r FROM {x} {self.pick(['RIGHT', 'FULL'])} JOIN {y} USING (p)",
+                f"SELECT p, q, (SELECT v.c FROM v WHERE v.id = x.{self.key()}) AS r FROM {x}",
                 f"SELECT * FROM {x} UNION ALL SELECT p + 0.5, q, r FROM {y}",
                 f"SELECT {self.pick(['-p', 'ABS(p - 1)', 'p + q', 'COALESCE(p, 1)'])} AS p, q, r FROM {x}",
             ]

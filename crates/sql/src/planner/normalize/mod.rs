@@ -167,7 +167,7 @@ impl Normalizer<'_> {
         if select.into.is_some() {
             return unsupported("INTO in a SELECT", "use INSERT INTO");
         }
-        select.from.iter_mut().try_for_each(|from| self.joins(from))?;
+        select.from.iter_mut().for_each(|from| self.joins(from));
         for window in &mut select.named_window {
             if let NamedWindowExpr::WindowSpec(spec) = &mut window.1 {
                 frame_in_microseconds(spec)?;
@@ -190,7 +190,7 @@ impl Normalizer<'_> {
         }
     }
 
-    fn joins(&mut self, from: &mut TableWithJoins) -> Result<()> {
+    fn joins(&mut self, from: &mut TableWithJoins) {
         let mut merges = false;
         for operator in from.joins.iter_mut().map(|join| &mut join.join_operator) {
             let has_using =
@@ -205,7 +205,6 @@ impl Normalizer<'_> {
                 *alias = Some(ast::TableAlias { explicit: true, name, columns: Vec::new(), at: None });
             }
         }
-        Ok(())
     }
 
     /// Gives the select list Flink's names: `EXPR$n` for an expression, and a number for a repeated name.
@@ -256,7 +255,8 @@ impl Normalizer<'_> {
             TableFactor::MatchRecognize { alias, .. } => (alias, Some("MATCH_RECOGNIZE")),
             TableFactor::Derived { alias, .. } | TableFactor::UNNEST { alias, .. } => (alias, None),
             TableFactor::NestedJoin { table_with_joins, alias } => {
-                (alias, self.joins(table_with_joins).map(|()| None)?)
+                self.joins(table_with_joins);
+                (alias, None)
             }
             TableFactor::Function { .. } => {
                 return unsupported("LATERAL in this form", "use UNNEST(x) or LATERAL TABLE(f(x))");

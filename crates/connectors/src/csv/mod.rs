@@ -4,6 +4,7 @@
 pub(crate) mod header;
 pub(crate) mod notation;
 pub(crate) mod record;
+mod run;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ mod write;
 
 pub use header::{FirstRow, match_first_row};
 pub use notation::Notation;
+pub use run::Run;
 pub use split::{Cell, Splitter};
 pub use write::{Guard, Quoting, Style, Unwritable, is_formula};
 

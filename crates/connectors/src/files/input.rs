@@ -194,6 +194,9 @@ impl Input {
     /// The number of the line at this offset in the window.
     pub(super) fn line_at(&self, ahead: usize) -> u64 {
         let bytes = &self.window()[..ahead];
+        if self.last != b'\r' && memchr::memchr(b'\r', bytes).is_none() {
+            return self.line + memchr::memchr_iter(b'\n', bytes).count() as u64;
+        }
         let is_after_cr = |at: usize| (if at == 0 { self.last } else { bytes[at - 1] }) == b'\r';
         let breaks = memchr::memchr2_iter(b'\r', b'\n', bytes).filter(|at| bytes[*at] == b'\r' || !is_after_cr(*at));
         self.line + breaks.count() as u64

@@ -79,6 +79,20 @@ impl Columns {
         self.builders.iter_mut().for_each(|builder| builder.pad(self.kinds.len()));
     }
 
+    /// Completes rows that were set column by column, up to the first that lacks a required value. Returns how many.
+    pub(super) fn end_inserts(&mut self, count: usize) -> usize {
+        let (first, mut end) = (self.rows(), self.rows() + count);
+        for builder in &mut self.builders {
+            (builder.len()..end).for_each(|_| builder.push(Value::Null));
+            if !builder.column.nullable {
+                end = first + builder.valid[first..end].iter().take_while(|is_valid| **is_valid).count();
+            }
+        }
+        self.kinds.resize(end, Kind::Insert);
+        self.truncate(end);
+        end - first
+    }
+
     /// Whether the last two rows have the same values.
     pub(super) fn ends_in_equal_rows(&self) -> bool {
         self.rows().checked_sub(2).is_some_and(|row| self.builders.iter().all(|builder| builder.equals_next(row)))
@@ -131,6 +145,13 @@ impl Builder {
             }
             (Data::Values(values), value) => values.push(value),
         }
+    }
+
+    #[inline]
+    pub(super) fn push_int(&mut self, number: i64) {
+        let Data::Int(numbers) = &mut self.data else { return self.push(Value::Int(number)) };
+        self.valid.push(true);
+        numbers.push(number);
     }
 
     /// Appends to a `STRING` column.

@@ -108,7 +108,7 @@ fn digits(text: &[u8]) -> Option<u32> {
 
 /// Microseconds since 1970 of `2024-01-31[( |T)08:15[:00[.123]][Z|+01[:00]]]`.
 #[inline]
-fn timestamp(text: &[u8]) -> Option<i64> {
+pub(super) fn timestamp(text: &[u8]) -> Option<i64> {
     let (date @ [_, _, _, _, b'-', _, _, b'-', _, _], rest) = text.split_first_chunk::<10>()? else { return None };
     let date = NaiveDate::from_ymd_opt(digits(&date[..4])? as i32, digits(&date[5..7])?, digits(&date[8..])?)?;
     let midnight = i64::from(date.num_days_from_ce() - EPOCH_DAYS) * DAY_MICROS;

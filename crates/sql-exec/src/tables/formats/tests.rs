@@ -135,3 +135,37 @@ fn canal_and_maxwell_write_an_update_as_a_delete_and_an_insert() {
         assert_eq!(String::from_utf8(out).unwrap(), expected);
     }
 }
+
+#[test]
+fn a_run_of_csv_records_gives_what_each_record_gives_alone() {
+    use rand::prelude::*;
+    let texts =
+        ["ann", "", "\"a,b\"", "\"\"", "\"a\"\"b\"", "a\"b", " \"a\"", "\"a\"x", "'=1", "é", "a\\,b", "7", "a,b"];
+    let numbers = ["12", "", "-3", "007", "7", "2147483647", "2147483648", " 5", "\"6\"", "1.0", "x"];
+    let times = [":00.123", ":59", ":60", "", ":01.5", ":01.123456", ":01Z", ":0x", ":00.12Z"];
+    let options = [("csv.null-literal", "7"), ("csv.escape-character", "\\"), ("csv.escape-formulas", "true")];
+    let (mut random, mut in_runs) = (StdRng::seed_from_u64(1), 0);
+    for round in 0..60 {
+        let types = [SqlType::String, SqlType::Int, SqlType::Timestamp(3)];
+        let mut table = table(&types, &[("format", "csv"), options[round % 3]]);
+        table.columns[1].nullable = round % 2 == 0;
+        let mut pick = |all: &[&'static str]| all[random.random_range(0..all.len() * 3).saturating_sub(all.len() * 2)];
+        let line = |_| {
+            let minute = pick(&["2024-02-29 08:15", "1969-12-31T23:59", "2023-02-29 08:15"]);
+            format!("{},{},{minute}{}{}", pick(&texts), pick(&numbers), pick(&times), pick(&["\n", "\r\n", "\n\n"]))
+        };
+        let (lines, (format, fields)) = (Vec::from_iter((0..50).map(line)), format(&table));
+        let (mut decoder, mut columns, mut done) = (format.decoder(&fields), Columns::new(table.columns.clone()), 0);
+        assert!(decoder.csv().unwrap().decode_run(b"\nann,1,\n", 9, &[], &mut columns).is_empty());
+        while done < lines.len() {
+            let run = decoder.csv().unwrap().decode_run(lines[done..].concat().as_bytes(), 9, &[], &mut columns).len();
+            if run == 0 {
+                drop(decoder.decode(lines[done].as_bytes(), &mut columns, |_| Ok(())));
+            }
+            (done, in_runs) = (done + run.max(1), in_runs + run);
+        }
+        let alone = decode(&table, &Vec::from_iter(lines.iter().map(String::as_bytes))).0;
+        assert_eq!(arrow::to_rows(&columns.finish().unwrap().rows).unwrap(), alone, "round {round}");
+    }
+    assert!(in_runs > 1_500, "{in_runs}");
+}

@@ -58,6 +58,14 @@ impl Reader {
         let (window, at_end) = self.files.window();
         while self.used < window.len() && self.rows.len() < BATCH_ROWS {
             let text = &window[self.used..];
+            if let Some(csv) = self.decoder.csv() {
+                let run = csv.decode_run(text, BATCH_ROWS - self.rows.len(), &self.constants, &mut self.columns);
+                self.rows.extend(run.iter().map(|record| self.used + record.start..self.used + record.end));
+                if let Some(last) = run.last() {
+                    self.used += last.end;
+                    continue;
+                }
+            }
             let (length, record) = match self.decoder.csv() {
                 Some(csv) => match csv.ignored_line(text, at_end) {
                     Some(0) => match csv.split(text, at_end) {

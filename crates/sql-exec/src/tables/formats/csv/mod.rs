@@ -1,5 +1,7 @@
 //! Reads CSV. A record is split in place, and only the cells of the columns that are read are converted.
 
+mod runs;
+
 use super::columns::{Builder, Columns};
 use super::notations::{self, Written};
 use super::{Field, bad, in_column, scalar};
@@ -119,6 +121,9 @@ pub(in crate::tables) struct Decoder {
     skips_empty: bool,
     /// The current file's header if it lacks a column, and the error for that row.
     bad_header: Option<(Vec<u8>, Error)>,
+    run: csv::Run,
+    /// The rows of runs since the last bad one.
+    good_rows: usize,
 }
 
 impl Decoder {
@@ -134,6 +139,8 @@ impl Decoder {
             is_padded: false,
             skips_empty: false,
             bad_header: None,
+            run: csv::Run::default(),
+            good_rows: 0,
         }
     }
 

@@ -361,8 +361,10 @@ impl<'a> Stepper<'a> {
         let memory = &self.account.memory;
         let total = memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        if cached(&self.stages) > total / self.instance.layout().shards as usize {
-            self.stages.iter_mut().for_each(|stage| stage.stage.drop_caches());
+        while cached(&self.stages) > total / self.instance.layout().shards as usize
+            && let Some(largest) = self.stages.iter_mut().max_by_key(|stage| stage.stage.cached_bytes())
+        {
+            largest.stage.drop_caches();
         }
         let bytes = cached(&self.stages) + self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum::<usize>();
         memory.account(std::mem::replace(&mut self.account.bytes, bytes), bytes);

@@ -1,6 +1,7 @@
 //! Lays out the nodes and edges of a plan's pipeline.
 
 use super::collect::RESULT;
+use super::contenders::Contenders;
 use super::follow;
 use super::keys;
 use super::source::{self, Program, Timing};
@@ -382,6 +383,10 @@ impl Builder<'_> {
                 Some(Place::Sink(Some(first))) => first.clone(),
                 _ => continue,
             };
+            // A source must emit the same records at every replay.
+            if let (Step::Edge(edge), Role::Operator) = (&mut step, &self.graph.nodes[sender].role) {
+                edge.contenders = Contenders::of(plan, consumer).map(Box::new);
+            }
             if let Step::Edge(Edge { port, .. }) | Step::Insert(port, _) | Step::Collect(port, _) = &mut step {
                 let (edge, producer) = (self.graph.edges.len(), plan.nodes[route[0].0].inputs[route[0].1]);
                 self.layout.routes.push(Route { edge, producer, consumer, steps: route });
@@ -417,8 +422,14 @@ impl Builder<'_> {
         let timing = |(column, watermark): &(usize, Expr)| {
             let time = output.get(*column).filter(|time| matches!(time.ty, SqlType::Timestamp(_)));
             let name = time.ok_or_else(|| invalid("the event time must be a TIMESTAMP"))?.name.clone();
+            let lag = source::constant_lag(*column, watermark);
             let watermark = RowEvaluator::new(watermark, &types(output), self.functions)?;
-            Ok::<_, Error>(Timing { column: (*column, name), watermark, is_clock: scan.projection[*column].is_clock() })
+            Ok::<_, Error>(Timing {
+                column: (*column, name),
+                watermark,
+                lag,
+                is_clock: scan.projection[*column].is_clock(),
+            })
         };
         Ok(Program { calc, timing: scan.watermark.as_ref().map(timing).transpose()?, steps })
     }

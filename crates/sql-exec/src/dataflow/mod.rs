@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod bench;
 mod collect;
+mod contenders;
 mod follow;
 mod graph;
 mod keys;

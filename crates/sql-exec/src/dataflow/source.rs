@@ -7,11 +7,13 @@ use super::steps::{self, Calc, Step, Target};
 use super::vectorized::{self, Evaluated};
 use crate::budget::{Budget, Held};
 use crate::data::cells::{Cells, load_row};
-use crate::data::{Row, Value};
-use crate::expr::RowEvaluator;
+use crate::data::{Row, SqlType, Value};
+use crate::expr::{Expr, RowEvaluator};
 use crate::functions::clock;
 use crate::tables::{Batch, BatchReader};
+use arrow::array::{ArrayRef, AsArray};
 use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::TimestampMillisecondType;
 use keystead_stream::engine::{Code, Kind, Output, Read, Reader, varint};
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;
@@ -25,8 +27,26 @@ pub(super) struct Timing {
     /// The output column that has it, and its name.
     pub(super) column: (usize, String),
     pub(super) watermark: RowEvaluator,
+    /// Set if the watermark is the event time minus these milliseconds.
+    pub(super) lag: Option<i64>,
     /// Whether the column is the processing time.
     pub(super) is_clock: bool,
+}
+
+/// The milliseconds in `column - INTERVAL ...`.
+pub(super) fn constant_lag(column: usize, watermark: &Expr) -> Option<i64> {
+    let Expr::Call(name, arguments, SqlType::Timestamp(3)) = watermark else { return None };
+    let [Expr::Column(at), Expr::Literal(Value::Int(micros), SqlType::IntervalDay)] = arguments[..] else {
+        return None;
+    };
+    (name == "-" && at == column && micros % 1_000 == 0 && micros >= 0).then_some(micros / 1_000)
+}
+
+/// The times minus a lag, unless one of them is near the limits of its type, where the expression may fail.
+fn lagged(times: &ArrayRef, lag: i64) -> Option<ArrayRef> {
+    let times = times.as_primitive_opt::<TimestampMillisecondType>()?;
+    let is_ordinary = times.values().iter().all(|time| (lag..1 << 47).contains(time));
+    is_ordinary.then(|| Arc::new(times.unary::<_, TimestampMillisecondType>(|time| time - lag)) as ArrayRef)
 }
 
 /// What a scan does with the rows that it reads.
@@ -78,9 +98,11 @@ impl Program {
         let columns = self.calc.projection.iter().map(|expr| expr.eval_batch(batch.rows.columns(), &all).ok());
         let columns: Vec<_> = columns.collect::<Option<_>>()?;
         let times = match &self.timing {
-            Some(Timing { column: (column, _), watermark, .. }) => {
+            Some(Timing { column: (column, _), watermark, lag, .. }) => {
                 let times = Some(&columns[*column]).filter(|times| times.logical_null_count() == 0)?;
-                Some(Box::new([Cells::new(times).ok()?, Cells::new(&watermark.eval_batch(&columns, &all).ok()?).ok()?]))
+                let marks =
+                    lag.and_then(|lag| lagged(times, lag)).or_else(|| watermark.eval_batch(&columns, &all).ok())?;
+                Some(Box::new([Cells::new(times).ok()?, Cells::new(&marks).ok()?]))
             }
             None => None,
         };

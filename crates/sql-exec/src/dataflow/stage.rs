@@ -11,14 +11,17 @@ use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 
+const SPARE_ROWS: usize = 16;
+
 /// For each incoming edge: the input of the plan's node that it belongs to, and its columns.
 pub(super) type Inputs = Vec<(usize, Arc<[Column]>)>;
 
 pub(super) fn code(built: &Built, inputs: Inputs, steps: Vec<Step>) -> Code {
     let (create, inputs) = (built.create.clone(), Arc::new(inputs));
     let create = move || -> Box<dyn Operator> {
-        let (inputs, steps, rows) = (inputs.clone(), steps.clone(), vec![Row::new(); inputs.len()]);
-        Box::new(Stage { operator: create(), inputs, steps, rows, changes: Changes::default(), replaying: None })
+        let (operator, inputs, steps) = (create(), inputs.clone(), steps.clone());
+        let rows = inputs.iter().map(|(input, _)| (Row::new(), operator.decoded_columns(*input))).collect();
+        Box::new(Stage { operator, inputs, steps, rows, changes: Changes::default(), replaying: None })
     };
     Code::Operator { create: Arc::new(create), views: built.states.iter().map(|_| size_view()).collect() }
 }
@@ -40,8 +43,8 @@ struct Stage {
     operator: Box<dyn RowOperator>,
     inputs: Arc<Inputs>,
     steps: Vec<Step>,
-    /// The last row of each edge, whose strings are reused.
-    rows: Vec<Row>,
+    /// The last row of each edge, whose strings are reused, and how many of its columns are decoded.
+    rows: Vec<(Row, usize)>,
     changes: Changes,
     /// The steps that get a replay, which are the same for all keys.
     replaying: Option<Vec<Step>>,
@@ -92,7 +95,8 @@ impl Stage {
             rest = &rest[count..];
         }
         let done = self.changes.rows.len() - rest.len();
-        self.changes.rows.drain(..done);
+        let room = SPARE_ROWS - self.changes.spare.len();
+        self.changes.spare.extend(self.changes.rows.drain(..done).take(room).map(|(_, _, row)| row));
         self.changes.watermarks.clear();
         Ok(())
     }
@@ -102,12 +106,12 @@ impl Operator for Stage {
     fn on_record(&mut self, edge: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {
         clock::set(cx.now());
         let Record { kind, time, scope, payload, watermark: split_watermark, .. } = *record;
-        let row = &mut self.rows[edge];
-        codec::load_row(payload, row)?;
+        let (row, columns) = &mut self.rows[edge];
+        codec::load_columns(payload, row, 0..*columns).map(|end| row.truncate(end))?;
         let watermark = cx.watermark().max(split_watermark);
         let change = Change { kind, time, watermark, split_watermark, scope, row, encoded: payload };
         self.operator.on_row(self.inputs[edge].0, &change, cx, &mut self.changes)?;
-        self.drain(cx, false)
+        if self.changes.rows.is_empty() && self.changes.watermarks.is_empty() { Ok(()) } else { self.drain(cx, false) }
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>) -> Result<()> {
@@ -128,7 +132,10 @@ impl Operator for Stage {
     fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {
         clock::set(cx.now());
         self.operator.flush(cx, &mut self.changes)?;
-        self.drain(cx, true)
+        self.drain(cx, true)?;
+        self.changes.spare.clear();
+        self.replaying.iter_mut().chain([&mut self.steps]).for_each(|steps| steps::end(steps));
+        Ok(())
     }
 
     fn cached_bytes(&self) -> usize {

@@ -1,6 +1,7 @@
 //! The stateless operators inside a source or stage, run for one change at a time.
 
 use super::collect::encode_change;
+use super::contenders::Contenders;
 use super::windows;
 use crate::budget::Held;
 use crate::data::json::write_object;
@@ -50,6 +51,7 @@ pub(super) struct Calc {
 pub(super) struct Edge {
     pub(super) port: usize,
     pub(super) key: Key,
+    pub(super) contenders: Option<Box<Contenders>>,
     /// The key and payload of the old and the new row.
     buffers: [(Vec<u8>, Vec<u8>); 2],
 }
@@ -96,6 +98,17 @@ pub(super) fn push(
         return Ok(());
     }
     steps.iter_mut().try_for_each(|step| step.push(old, new, to))
+}
+
+/// Drops what a stage's steps keep for the length of one commit.
+pub(super) fn end(steps: &mut [Step]) {
+    for step in steps {
+        match step {
+            Step::Calc(.., next) | Step::Unnest(.., next) | Step::Windows(.., next) => end(next),
+            Step::Edge(edge) => edge.contenders.iter_mut().for_each(|contenders| contenders.end_step()),
+            Step::Insert(..) | Step::Collect(..) => {}
+        }
+    }
 }
 
 /// The kinds of the old and the new row.
@@ -189,7 +202,9 @@ impl Calc {
             return Ok(false);
         }
         let output = &mut self.rows[side];
-        output.resize(self.projection.len(), Value::Null);
+        if output.is_empty() {
+            output.resize(self.projection.len(), Value::Null);
+        }
         for (expr, value) in self.projection.iter().zip(output) {
             expr.eval_into(row, value)?;
             held.add_value(value)?;
@@ -228,7 +243,7 @@ impl Calc {
 
 impl Edge {
     pub(super) fn new(port: usize, key: Key) -> Self {
-        Edge { port, key, buffers: Default::default() }
+        Edge { port, key, contenders: None, buffers: Default::default() }
     }
 
     fn emit(&mut self, sides: [Option<Timed<'_>>; 2], out: &mut Output) -> Result<()> {
@@ -239,6 +254,9 @@ impl Edge {
             match &self.key {
                 Key::Columns(columns) => columns.iter().for_each(|column| codec::put_key(key, &row[*column])),
                 Key::Custom(write) => write(row, key),
+            }
+            if self.contenders.as_mut().is_some_and(|contenders| !contenders.admits(key, row)) {
+                return Ok(());
             }
             codec::put_row(payload, row);
         }

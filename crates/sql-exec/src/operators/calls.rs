@@ -182,6 +182,17 @@ impl Calls {
         Ok(())
     }
 
+    /// Whether its sets are only asked if a value is new.
+    pub(super) fn only_deduplicates(&self) -> bool {
+        !self.retracts && self.sets.iter().all(|set| !set.keeps_values)
+    }
+
+    /// A bit for each member of a set that takes the row.
+    #[inline]
+    pub(super) fn takers(&self, set: &Set, row: &[Value]) -> u64 {
+        set.members.iter().enumerate().fold(0, |bits, (bit, at)| bits | u64::from(self.list[*at].takes(row)) << bit)
+    }
+
     /// Counts a row in a set, under `key` and the row's values. Returns a bit for each member to which the values are
     /// new, or from which they are gone.
     #[inline]
@@ -194,8 +205,7 @@ impl Calls {
         delta: Delta<'_>,
         order: u64,
     ) -> Result<u64> {
-        let members = set.members.iter().enumerate();
-        let takers = members.fold(0, |bits, (bit, at)| bits | u64::from(self.list[*at].takes(delta.row)) << bit);
+        let takers = self.takers(set, delta.row);
         if takers == 0 {
             return Ok(0);
         }

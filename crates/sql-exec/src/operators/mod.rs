@@ -58,6 +58,8 @@ pub struct Changes {
     pub(crate) rows: Vec<(Kind, Timestamp, Row)>,
     /// Each from an index of `rows` on.
     pub(crate) watermarks: Vec<(usize, Timestamp)>,
+    /// Rows that have been passed on, whose memory can be used again.
+    pub(crate) spare: Vec<Row>,
 }
 
 impl Changes {
@@ -98,6 +100,11 @@ pub trait RowOperator: Send {
     fn flush(&mut self, cx: &mut Context<'_>, out: &mut Changes) -> Result<()>;
 
     fn cached_bytes(&self) -> usize;
+
+    /// How many leading columns of an input it needs in [`Change::row`].
+    fn decoded_columns(&self, _input: usize) -> usize {
+        usize::MAX
+    }
 
     /// How far the stage's output watermark is held back.
     fn watermark_lag(&self) -> std::time::Duration {

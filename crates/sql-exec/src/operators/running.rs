@@ -2,7 +2,7 @@
 
 use super::calls::{Calls, Delta, Purpose, Set, Tally, bits};
 use super::percentiles;
-use super::state::{Key, Place, Sorted, damaged};
+use super::state::{Key, Place, Seen, Sorted, damaged};
 use crate::aggregates::State;
 use crate::data::{Row, Value, codec};
 use keystead_stream::Result;
@@ -17,7 +17,9 @@ const BY_VALUE: u8 = 1;
 /// The accumulators of one key. Its part of the header is the state of each call.
 pub(super) struct Running {
     pub(super) states: Vec<State>,
-    sets: Vec<Sorted<Tally>>,
+    sets: Box<[Sorted<Tally>]>,
+    /// In place of `sets`, each with its number of members.
+    seen: Box<[(Seen, usize)]>,
 }
 
 impl Running {
@@ -27,16 +29,24 @@ impl Running {
             Some(header) => calls.list.iter().map(|_| State::take(header)).collect::<Result<_>>()?,
             None => calls.initial(),
         };
-        Ok(Running { states, sets: (0..calls.sets.len()).map(|at| place.sorted(&[SETS, at as u8])).collect() })
+        let (mut running, sets) =
+            (Running { states, sets: Box::default(), seen: Box::default() }, (0..).zip(&calls.sets));
+        match calls.only_deduplicates() {
+            true => running.seen = sets.map(|(at, set)| (place.seen(&[SETS, at]), set.members.len())).collect(),
+            false => running.sets = sets.map(|(at, _)| place.sorted(&[SETS, at])).collect(),
+        }
+        Ok(running)
     }
 
     pub(super) fn save(&mut self, cx: &mut Context<'_>, header: &mut Vec<u8>) -> Result<()> {
         self.states.iter().for_each(|state| state.put(header));
+        self.seen.iter_mut().try_for_each(|(seen, members)| seen.flush(cx, *members, header))?;
         self.sets.iter_mut().try_for_each(|set| set.flush(cx))
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let sets = self.sets.iter().map(|set| size_of_val(set) + set.bytes());
+        let seen = self.seen.iter().map(|(seen, _)| seen.bytes());
+        let sets = self.sets.iter().map(|set| size_of_val(set) + set.bytes()).chain(seen);
         size_of_val(&self.states[..]) + sets.chain(self.states.iter().map(State::bag_bytes)).sum::<usize>()
     }
 
@@ -50,6 +60,14 @@ impl Running {
         key: &mut Vec<u8>,
     ) -> Result<()> {
         calls.update_plain(&mut self.states, delta)?;
+        for (set, (seen, _)) in calls.sets.iter().zip(&mut self.seen) {
+            let takers @ 1.. = calls.takers(set, delta.row) else { continue };
+            key.clear();
+            set.columns.iter().for_each(|column| codec::put_sortable(key, &delta.row[*column], false, true));
+            for at in bits(seen.add(cx, key, takers)?).map(|bit| set.members[bit]) {
+                calls.list[at].update(&mut self.states[at], delta.row, &set.columns, true)?;
+            }
+        }
         for (set, entries) in calls.sets.iter().zip(&mut self.sets) {
             key.clear();
             match set.purpose {

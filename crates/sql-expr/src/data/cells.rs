@@ -131,6 +131,7 @@ impl Cells {
     pub fn load(&self, row: usize, into: &mut Value) {
         match &self.data {
             Data::Text(texts) if !self.is_null(row) => into.set_text(texts.value(row)),
+            Data::Int64(numbers, factor) if !self.is_null(row) => into.set_int(numbers[row].saturating_mul(*factor)),
             _ => *into = self.get(row),
         }
     }
@@ -141,6 +142,7 @@ impl Cells {
         match (&self.data, self.int(row)) {
             (_, Some(number)) => codec::put_int(out, number),
             (Data::Text(texts), _) if !self.is_null(row) => codec::put_text(out, texts.value(row)),
+            (Data::Bool(values), _) if !self.is_null(row) => codec::put_bool(out, values.value(row)),
             _ if is_key => codec::put_key(out, &self.get(row)),
             _ => codec::put_value(out, &self.get(row)),
         }
@@ -150,7 +152,9 @@ impl Cells {
 /// Reads one row of several columns into `into`.
 #[inline]
 pub fn load_row(columns: &[Cells], row: usize, into: &mut Vec<Value>) {
-    into.resize(columns.len(), Value::Null);
+    if into.len() != columns.len() {
+        into.resize(columns.len(), Value::Null);
+    }
     columns.iter().zip(into).for_each(|(column, value)| column.load(row, value));
 }
 

@@ -23,7 +23,10 @@ const MAX_DEPTH: usize = 64;
 /// Appends a row.
 #[inline]
 pub fn put_row(out: &mut Vec<u8>, row: &[Value]) {
-    row.iter().for_each(|value| put_value(out, value));
+    for value in row {
+        // `put_value` is recursive, and so is not inlined.
+        if let Value::Int(number) = value { put_int(out, *number) } else { put_value(out, value) }
+    }
 }
 
 /// The same for equal rows.
@@ -38,7 +41,7 @@ pub fn hash_row(row: &[Value]) -> [u8; 16] {
 pub fn put_value(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Null => out.push(NULL),
-        Value::Bool(value) => out.push(if *value { TRUE } else { FALSE }),
+        Value::Bool(value) => put_bool(out, *value),
         Value::Int(value) => put_int(out, *value),
         Value::Float(value) => {
             out.push(FLOAT);
@@ -77,6 +80,11 @@ pub fn put_key(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
+#[inline]
+pub(crate) fn put_bool(out: &mut Vec<u8>, value: bool) {
+    out.push(if value { TRUE } else { FALSE });
+}
+
 /// Appends an `Int`.
 #[inline]
 pub fn put_int(out: &mut Vec<u8>, value: i64) {
@@ -100,24 +108,33 @@ pub fn read_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
     Ok(())
 }
 
-/// Decodes all of `bytes` over the values of `row`, whose strings are reused.
-#[inline]
-pub fn load_row(mut bytes: &[u8], row: &mut Row) -> Result<()> {
-    for at in 0..row.len() {
-        match bytes {
-            [] => {
-                row.truncate(at);
-                break;
-            }
-            [TEXT, rest @ ..] => {
+/// Decodes `bytes` over at most these columns of `row`, whose strings are reused. Returns where the values end, and
+/// leaves later ones in place.
+pub fn load_columns(mut bytes: &[u8], row: &mut Row, columns: std::ops::Range<usize>) -> Result<usize> {
+    let mut at = columns.start;
+    while let [tag, rest @ ..] = bytes
+        && at < columns.end
+    {
+        match (*tag, row.get_mut(at)) {
+            (INT, Some(value)) => {
                 bytes = rest;
-                let text = varint::take_bytes(&mut bytes).and_then(|text| str::from_utf8(text).ok());
-                row[at].set_text(text.ok_or_else(damaged)?);
+                value.set_int(varint::take_signed(&mut bytes).ok_or_else(damaged)?);
             }
-            _ => row[at] = take_value(&mut bytes)?,
+            (TEXT, Some(value)) => {
+                bytes = rest;
+                let text = varint::take_bytes(&mut bytes).ok_or_else(damaged)?;
+                // Comparing is cheaper than validating, and a join reads one partner many times.
+                if !matches!(value, Value::Text(last) if last.as_bytes() == text) {
+                    value.set_text(str::from_utf8(text).map_err(|_| damaged())?);
+                }
+            }
+            (FALSE | TRUE, Some(Value::Bool(value))) => (*value, bytes) = (*tag == TRUE, rest),
+            (_, Some(value)) => *value = take_value(&mut bytes)?,
+            (_, None) => row.push(take_value(&mut bytes)?),
         }
+        at += 1;
     }
-    read_row(bytes, row)
+    Ok(at)
 }
 
 #[cold]
@@ -128,6 +145,10 @@ fn damaged() -> Error {
 /// Decodes the next value.
 #[inline]
 pub fn take_value(bytes: &mut &[u8]) -> Result<Value> {
+    if let [INT, rest @ ..] = *bytes {
+        *bytes = rest;
+        return varint::take_signed(bytes).map(Value::Int).ok_or_else(damaged);
+    }
     take(bytes, 0).ok_or_else(damaged)
 }
 

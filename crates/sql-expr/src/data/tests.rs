@@ -63,7 +63,8 @@ fn values_come_back_from_the_codec_arrow_and_json() {
     assert_eq!(arrow::to_rows(&arrow::to_batch(&columns, &rows).unwrap().slice(7, 293)).unwrap(), rows[7..]);
     for row in &rows {
         let part = &row[random.random_range(0..row.len())..];
-        codec::load_row(&encoded(part, codec::put_value), &mut reused).unwrap();
+        let end = codec::load_columns(&encoded(part, codec::put_value), &mut reused, 0..usize::MAX).unwrap();
+        reused.truncate(end);
         assert_eq!(reused, part);
         for (value, Column { ty, .. }) in row.iter().zip(&columns) {
             let mut text = Vec::new();

@@ -60,8 +60,20 @@ impl Value {
     #[inline]
     pub(crate) fn set_text(&mut self, text: &str) {
         match self {
-            Value::Text(buffer) => text.clone_into(buffer),
+            Value::Text(buffer) => {
+                buffer.clear();
+                buffer.push_str(text);
+            }
             other => *other = Value::Text(text.to_owned()),
+        }
+    }
+
+    /// Becomes this number. Unlike an assignment, it usually calls no destructor.
+    #[inline]
+    pub(crate) fn set_int(&mut self, number: i64) {
+        match self {
+            Value::Int(own) => *own = number,
+            other => *other = Value::Int(number),
         }
     }
 
@@ -70,6 +82,7 @@ impl Value {
     #[doc(hidden)]
     pub fn set(&mut self, other: &Value) {
         match other {
+            Value::Int(number) => self.set_int(*number),
             Value::Text(text) => self.set_text(text),
             other => *self = other.clone(),
         }
@@ -116,8 +129,9 @@ impl PartialOrd for Value {
 }
 
 impl PartialEq for Value {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
+        if let (Value::Int(a), Value::Int(b)) = (self, other) { a == b } else { self.cmp(other).is_eq() }
     }
 }
 

@@ -186,8 +186,22 @@ impl Node {
             }
         };
         let mut arguments = operands.iter().map(argument).collect::<Result<Vec<_>>>()?;
-        let mut results = vec![Value::Null; mask.len()];
+        // A busy stream has many rows in each millisecond, and no volatile function takes a time.
+        let varying = || arguments.iter().zip(&self.arguments).filter(|((cells, _), _)| cells.is_some());
+        let may_repeat = varying().count() == 1 && varying().all(|(_, node)| matches!(node.ty, SqlType::Timestamp(_)));
+        // Each row picks a result. The first is for those outside the mask.
+        let (mut results, mut picks) = (Vec::with_capacity(mask.len() + 1), vec![0; mask.len()]);
+        results.push(Value::Null);
         for row in mask.set_indices() {
+            let is_same = |(cells, last): &(Option<Cells>, Cow<'_, Value>)| {
+                cells.as_ref().is_none_or(|cells| cells.int(row) == last.as_int())
+            };
+            if may_repeat && results.len() > 1 && arguments.iter().all(is_same) {
+                picks[row] = results.len() - 1;
+                held.add_value(&results[picks[row]])?;
+                continue;
+            }
+            picks[row] = results.len();
             let mut loaded = Held::default();
             for (cells, value) in &mut arguments {
                 if let Some(cells) = cells {
@@ -195,11 +209,15 @@ impl Node {
                     loaded.add_value(value)?;
                 }
             }
-            results[row] =
-                self.apply(&arguments.iter().map(|(_, value)| &**value).collect::<SmallVec<[&Value; 4]>>())?;
-            held.add_value(&results[row])?;
+            results.push(match &arguments[..] {
+                [(_, a)] => self.apply(&[a]),
+                [(_, a), (_, b)] => self.apply(&[a, b]),
+                [(_, a), (_, b), (_, c)] => self.apply(&[a, b, c]),
+                all => self.apply(&all.iter().map(|(_, value)| &**value).collect::<SmallVec<[&Value; 8]>>()),
+            }?);
+            held.add_value(&results[picks[row]])?;
         }
-        let array = to_array(&self.ty, results.iter())?;
+        let array = to_array(&self.ty, picks.iter().map(|at| &results[*at]))?;
         drop((results, held));
         budget::track(array)
     }

@@ -40,6 +40,9 @@ impl RowEvaluator {
     #[inline]
     #[doc(hidden)]
     pub fn eval_into(&self, row: &[Value], into: &mut Value) -> Result<()> {
+        if let Operation::Column(at) = self.0.operation {
+            return row.get(at).map(|value| into.set(value)).ok_or_else(too_short);
+        }
         match self.0.value(&(row, &[]))? {
             Cow::Borrowed(value) => into.set(value),
             Cow::Owned(value) => *into = value,
@@ -56,7 +59,7 @@ impl RowEvaluator {
     /// Whether a condition is true for the columns of `left` followed by those of `right`.
     #[inline]
     pub fn test_pair(&self, left: &[Value], right: &[Value]) -> Result<bool> {
-        Ok(matches!(*self.0.value(&(left, right))?, Value::Bool(true)))
+        Ok(self.0.truth(&(left, right))? == Some(true))
     }
 }
 
@@ -71,6 +74,37 @@ impl Node {
             Operation::Literal(value) => Ok(Cow::Borrowed(value)),
             _ => self.compute(row),
         }
+    }
+
+    /// The number in a column or constant, if that is what this is.
+    #[inline]
+    fn plain_int(&self, row: &Columns<'_>) -> Option<i64> {
+        match &self.operation {
+            Operation::Column(at) => row.0.get(*at).or_else(|| row.1.get(at - row.0.len()))?.as_int(),
+            Operation::Literal(value) => value.as_int(),
+            _ => None,
+        }
+    }
+
+    /// The value of a condition; `None` for `NULL`.
+    fn truth(&self, row: &Columns<'_>) -> Result<Option<bool>> {
+        if let (Operation::Compare(comparison), [a, b]) = (&self.operation, &self.arguments[..])
+            && let (Some(a), Some(b)) = (a.plain_int(row), b.plain_int(row))
+        {
+            return Ok(Some(comparison.accepts(a.cmp(&b))));
+        }
+        let Operation::Junction(decisive) = self.operation else {
+            return Ok(if let Value::Bool(value) = *self.value(row)? { Some(value) } else { None });
+        };
+        let mut result = Some(!decisive);
+        for operand in &self.arguments {
+            match operand.truth(row)? {
+                Some(value) if value == decisive => return Ok(Some(value)),
+                Some(_) => {}
+                None => result = None,
+            }
+        }
+        Ok(result)
     }
 
     /// A value that is kept while others are computed.
@@ -92,17 +126,7 @@ impl Node {
                 _ => Value::Null,
             },
             (Operation::IsNull(wanted), [value]) => Value::Bool(value.value(row)?.is_null() == *wanted),
-            (Operation::Junction(decisive), operands) => {
-                let mut is_unknown = false;
-                for operand in operands {
-                    match *operand.value(row)? {
-                        Value::Bool(value) if value == *decisive => return Ok(Cow::Owned(Value::Bool(value))),
-                        Value::Bool(_) => {}
-                        _ => is_unknown = true,
-                    }
-                }
-                if is_unknown { Value::Null } else { Value::Bool(!decisive) }
-            }
+            (Operation::Junction(_), _) => self.truth(row)?.map_or(Value::Null, Value::Bool),
             (Operation::Case, [branches @ .., default]) => {
                 for branch in branches.chunks_exact(2) {
                     if matches!(*branch[0].value(row)?, Value::Bool(true)) {

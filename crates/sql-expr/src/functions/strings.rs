@@ -108,7 +108,7 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
             let mut letters = a.text(1).chars();
             Ok(text(at.and_then(|at| match (letters.next(), letters.next()) {
                 (None, _) => a.text(0).split(is_breaking_space).nth(at),
-                (Some(letter), None) => a.text(0).split(letter).nth(at),
+                (Some(letter), None) if letter.is_ascii() => part(a.text(0), letter as u8, at),
                 _ => a.text(0).split(a.text(1)).nth(at),
             })))
         })
@@ -232,4 +232,11 @@ fn pad(a: Args<'_>, is_left: bool) -> Result<Value> {
 fn locate(wanted: &str, text: &str, from: i64) -> Value {
     let (before, rest) = split(text, if wanted.is_empty() { 0 } else { from.saturating_sub(1) });
     Value::Int(rest.find(wanted).map_or(0, |at| length(before) + length(&rest[..at]) + 1))
+}
+
+/// As `text.split(separator).nth(at)`, which is slow for short parts.
+fn part(text: &str, separator: u8, at: usize) -> Option<&str> {
+    let mut ends = text.bytes().enumerate().filter(|(_, byte)| *byte == separator).map(|(end, _)| end);
+    let start = if at == 0 { 0 } else { ends.nth(at - 1)? + 1 };
+    text.get(start..ends.next().unwrap_or(text.len()))
 }

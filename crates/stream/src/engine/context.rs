@@ -57,15 +57,17 @@ pub struct Context<'a> {
     pub(super) now: Timestamp,
     pub(super) late: &'a mut u64,
     pub(super) again: bool,
+    /// Whether the operator has been dropped after a step.
+    pub(super) was_dropped: bool,
 }
 
 impl Context<'_> {
     /// This context with a shorter lifetime. [`Context::continue_in_next_step`] has no effect on it.
     #[inline]
     pub(crate) fn reborrow(&mut self) -> Context<'_> {
-        let Context { host, id, watermark, now, .. } = *self;
+        let Context { host, id, watermark, now, was_dropped, .. } = *self;
         let (writes, out, timers, late) = (&mut *self.writes, &mut *self.out, &mut *self.timers, &mut *self.late);
-        Context { host, writes, out, timers, id, watermark, now, late, again: false }
+        Context { host, writes, out, timers, id, watermark, now, late, again: false, was_dropped }
     }
 
     /// The input watermark: no event with an earlier time is expected. [`Timestamp::MAX`] at the end of the input.
@@ -136,6 +138,13 @@ impl Context<'_> {
     /// [`rows::split`] gives their scopes.
     pub fn scan_state(&self, state: StateId, after: Option<&[u8]>, limit: usize) -> Result<Vec<StoredRow>> {
         self.host.scan_slots(Table::State, self.id + 1 + state.0, after, limit)
+    }
+
+    /// Whether a state certainly has no committed row. That may take a read for each slot, so it is not tried again
+    /// after every undo.
+    #[doc(hidden)]
+    pub fn is_known_empty(&self, state: StateId) -> Result<bool> {
+        Ok(!self.was_dropped && self.scan_state(state, None, 1)?.is_empty())
     }
 
     /// Writes or deletes a row of [`Context::row`] when the step commits. The last write of a row counts.

@@ -2,17 +2,16 @@
 
 use super::context::{Context, StateId};
 use super::record::Scope;
-use super::rows::RowKey;
+use super::rows::{Ordered, RowKey};
 use crate::error::Result;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 /// A state whose rows are addressed by scope and sub-key. Lists, maps and joins build on it.
 pub struct OrderedState {
     state: StateId,
     /// The step's changes; `None` is a delete.
-    changes: BTreeMap<RowKey, Option<Bytes>>,
+    changes: BTreeMap<Ordered, Option<Bytes>>,
 }
 
 impl OrderedState {
@@ -23,18 +22,18 @@ impl OrderedState {
 
     /// One value.
     pub fn get(&self, cx: &Context<'_>, scope: Scope<'_>, sub: &[u8]) -> Result<Option<Bytes>> {
-        let row = cx.row(self.state, scope, sub);
-        self.changes.get(&row).map_or_else(|| cx.host.get(&row), |changed| Ok(changed.clone()))
+        let row = Ordered(cx.row(self.state, scope, sub));
+        self.changes.get(&row).map_or_else(|| cx.host.get(&row.0), |changed| Ok(changed.clone()))
     }
 
     /// Sets a value.
     pub fn put(&mut self, cx: &Context<'_>, scope: Scope<'_>, sub: &[u8], value: impl Into<Bytes>) {
-        self.changes.insert(cx.row(self.state, scope, sub), Some(value.into()));
+        self.changes.insert(Ordered(cx.row(self.state, scope, sub)), Some(value.into()));
     }
 
     /// Deletes a value.
     pub fn delete(&mut self, cx: &Context<'_>, scope: Scope<'_>, sub: &[u8]) {
-        self.changes.insert(cx.row(self.state, scope, sub), None);
+        self.changes.insert(Ordered(cx.row(self.state, scope, sub)), None);
     }
 
     /// At most `limit` (sub-key, value) pairs of a scope whose sub-keys start with `prefix`, in order, from the
@@ -50,12 +49,12 @@ impl OrderedState {
     ) -> Result<Vec<(Bytes, Bytes)>> {
         let (first, from) = (cx.row(self.state, scope, prefix), cx.row(self.state, scope, from.max(prefix)));
         let head = first.len() - prefix.len();
-        let changed = self.changes.range::<[u8], _>((Bound::Included(&from[..]), Bound::Unbounded));
+        let changed = self.changes.range(Ordered(RowKey::from_slice(&from))..).map(|(row, value)| (&row.0, value));
         let mut changed = changed.take_while(|(row, _)| row.starts_with(&first)).peekable();
         let own = |(row, value): (&RowKey, &Option<Bytes>)| {
             value.as_ref().map(|value| (Bytes::copy_from_slice(&row[head..]), value.clone()))
         };
-        let (mut found, mut from, mut page_size) = (Vec::new(), from.clone(), limit);
+        let (mut found, mut from, mut page_size) = (Vec::new(), from, limit);
         while found.len() < limit {
             let page = cx.host.scan(&first, &from, page_size)?;
             let next = page.last().filter(|_| page.len() == page_size).map(|(row, _)| successor(row));
@@ -85,7 +84,7 @@ impl OrderedState {
 
     /// Writes the step's changes.
     pub fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {
-        std::mem::take(&mut self.changes).into_iter().try_for_each(|(row, value)| cx.store(&row, value.as_deref()))
+        std::mem::take(&mut self.changes).into_iter().try_for_each(|(row, value)| cx.store(&row.0, value.as_deref()))
     }
 }
 
@@ -138,8 +137,18 @@ mod tests {
     fn step(host: &mut MemoryHost, work: impl FnOnce(&mut Context<'_>, Scope<'_>)) {
         let (writes, out) = (&mut Writes::default(), &mut Output::new(Vec::new(), 1, 0, String::new()));
         let (timers, watermark) = (&mut Timers::load(host, 0).unwrap(), Timestamp::MIN);
-        let mut cx =
-            Context { host, writes, out, timers, id: 0, watermark, now: watermark, late: &mut 0, again: false };
+        let mut cx = Context {
+            host,
+            writes,
+            out,
+            timers,
+            id: 0,
+            watermark,
+            now: watermark,
+            late: &mut 0,
+            again: false,
+            was_dropped: false,
+        };
         work(&mut cx, Scope::of(b"key"));
         host.apply(writes);
     }

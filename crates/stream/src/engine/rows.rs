@@ -6,6 +6,7 @@
 use super::record::Scope;
 use super::varint;
 use smallvec::SmallVec;
+use std::cmp::Ordering;
 
 /// A row key; short ones need no allocation.
 pub type RowKey = SmallVec<[u8; INLINE]>;
@@ -67,6 +68,40 @@ pub fn split(row: &[u8]) -> Option<(Scope<'_>, &[u8])> {
     let (head, mut rest) = row.split_first_chunk::<HEAD>()?;
     let key = varint::take_bytes(&mut rest)?;
     Some((Scope { slot: u16::from_be_bytes([head[0], head[1]]), key }, rest))
+}
+
+/// The order of bytes, eight at a time. For short keys, a call of `memcmp` costs more than the comparison.
+#[doc(hidden)]
+#[inline]
+pub fn compare(a: &[u8], b: &[u8]) -> Ordering {
+    let Some(last) = a.len().min(b.len()).checked_sub(8) else { return a.iter().cmp(b) };
+    let mut at = 0;
+    loop {
+        let [x, y] = [a, b].map(|key| key[at..].first_chunk().map_or(0, |word| u64::from_be_bytes(*word)));
+        if x != y || at == last {
+            return x.cmp(&y).then(a.len().cmp(&b.len()));
+        }
+        at = last.min(at + 8);
+    }
+}
+
+/// A key for trees, in the order of [`compare`].
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ordered(pub RowKey);
+
+impl Ord for Ordered {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        compare(&self.0, &other.0)
+    }
+}
+
+impl PartialOrd for Ordered {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// The id of a pipeline's row; `None` for any other row.

@@ -45,6 +45,8 @@ pub struct Stage {
     /// The watermark when the current step began.
     kept_watermark: Timestamp,
     lag: Duration,
+    has_stepped: bool,
+    was_dropped: bool,
 }
 
 impl Stage {
@@ -58,7 +60,17 @@ impl Stage {
         // If this panics, it does so again in the first step, where the error is reported.
         let operator = contain(|| Ok(create())).ok();
         let lag = operator.as_ref().map_or(Duration::ZERO, |operator| operator.watermark_lag());
-        Ok(Stage { create, operator, timers: Timers::load(host, id)?, id, watermark, kept_watermark: watermark, lag })
+        Ok(Stage {
+            create,
+            operator,
+            timers: Timers::load(host, id)?,
+            id,
+            watermark,
+            kept_watermark: watermark,
+            lag,
+            has_stepped: false,
+            was_dropped: false,
+        })
     }
 
     #[inline]
@@ -78,6 +90,7 @@ impl Stage {
             now: io.now,
             late: &mut io.late,
             again: false,
+            was_dropped: self.was_dropped,
         };
         work(operator.as_mut(), &mut cx)?;
         Ok(!cx.again)
@@ -148,6 +161,7 @@ impl Stage {
 
     /// The flushed step will be committed.
     pub fn keep(&mut self) {
+        self.has_stepped |= self.operator.is_some();
         self.timers.keep_changes();
         self.kept_watermark = self.watermark;
     }
@@ -161,7 +175,7 @@ impl Stage {
 
     /// Between steps: drops the operator with its caches.
     pub fn drop_caches(&mut self) {
-        self.operator = None;
+        (self.operator, self.was_dropped) = (None, self.has_stepped);
     }
 
     /// A record as text, for a dead letter or an error message.

@@ -2,10 +2,10 @@
 
 use super::context::Host;
 use super::record::Scope;
-use super::rows::{self, RowKey, Table, Writes};
+use super::rows::{self, Ordered, RowKey, Table, Writes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Rows that are loaded at a time when the index is built.
 const PAGE: usize = 4_096;
@@ -29,33 +29,52 @@ pub struct Timer {
     pub domain: TimeDomain,
     /// When it is due.
     pub time: Timestamp,
-    row: RowKey,
+    row: Ordered,
 }
 
 impl Timer {
     /// The key that it was set for.
     pub fn scope(&self) -> Scope<'_> {
-        rows::split(&self.row).map_or(Scope::OPERATOR, |(scope, _)| scope)
+        rows::split(&self.row.0).map_or(Scope::OPERATOR, |(scope, _)| scope)
     }
 
     /// The tag that it was set with.
     pub fn tag(&self) -> &[u8] {
-        rows::split(&self.row).and_then(|(_, sub)| sub.get(9..)).unwrap_or_default()
+        rows::split(&self.row.0).and_then(|(_, sub)| sub.get(9..)).unwrap_or_default()
     }
 
     fn from_row(row: &[u8]) -> Option<Timer> {
         let (domain, rest) = rows::split(row)?.1.split_first()?;
         let domain = *[TimeDomain::Event, TimeDomain::Processing].get(usize::from(*domain))?;
-        Some(Timer { domain, time: Timestamp(i64::from_be_bytes(*rest.first_chunk()?)), row: row.into() })
+        Some(Timer {
+            domain,
+            time: Timestamp(i64::from_be_bytes(*rest.first_chunk()?)),
+            row: Ordered(RowKey::from_slice(row)),
+        })
+    }
+}
+
+/// The timers of one domain. Many fire in the step that set them, and so never enter the large tree.
+#[derive(Default)]
+struct Queue {
+    committed: BTreeSet<Timer>,
+    added: BTreeSet<Timer>,
+    /// The committed timers that this step has deleted or fired. They may also have been added again.
+    removed: Vec<Timer>,
+    /// The times of the first committed and the first added timer, which are asked for at every record.
+    first: [Option<Timestamp>; 2],
+}
+
+impl Queue {
+    fn refresh(&mut self) {
+        self.first = [&self.committed, &self.added].map(|timers| timers.first().map(|timer| timer.time));
     }
 }
 
 pub(super) struct Timers {
     id: u32,
     /// By domain.
-    pending: [BTreeSet<Timer>; 2],
-    /// The timers that differ from the committed rows: whether each is now set.
-    changed: BTreeMap<Timer, bool>,
+    queues: [Queue; 2],
 }
 
 impl Timers {
@@ -69,75 +88,86 @@ impl Timers {
                 found[timer.domain as usize].push(timer);
             }
             if page.len() < PAGE {
-                return Ok(Timers { id, pending: found.map(BTreeSet::from_iter), changed: BTreeMap::new() });
+                let mut queues = found.map(|all| Queue { committed: BTreeSet::from_iter(all), ..Queue::default() });
+                queues.iter_mut().for_each(Queue::refresh);
+                return Ok(Timers { id, queues });
             }
             after = page.pop().map(|(row, _)| row);
         }
     }
 
     fn timer(&self, domain: TimeDomain, scope: Scope<'_>, time: Timestamp, tag: &[u8]) -> Timer {
-        let mut row = rows::key(Table::Timer, self.id, scope, &[domain as u8]);
-        row.extend_from_slice(&time.0.to_be_bytes());
-        row.extend_from_slice(tag);
-        Timer { domain, time, row }
+        let mut sub = [domain as u8; 9];
+        sub[1..].copy_from_slice(&time.0.to_be_bytes());
+        let mut row = rows::key(Table::Timer, self.id, scope, &sub);
+        if !tag.is_empty() {
+            row.extend_from_slice(tag);
+        }
+        Timer { domain, time, row: Ordered(row) }
     }
 
     pub(super) fn set(&mut self, domain: TimeDomain, scope: Scope<'_>, time: Timestamp, tag: &[u8]) {
-        let timer = self.timer(domain, scope, time, tag);
-        if !self.pending[domain as usize].contains(&timer) {
-            self.pending[domain as usize].insert(timer.clone());
-            self.note(timer, true);
+        let (timer, queue) = (self.timer(domain, scope, time, tag), &mut self.queues[domain as usize]);
+        if queue.first[0].is_none_or(|first| time < first) || !queue.committed.contains(&timer) {
+            queue.added.insert(timer);
+            queue.first[1] = Some(queue.first[1].map_or(time, |first| first.min(time)));
         }
     }
 
     pub(super) fn delete(&mut self, domain: TimeDomain, scope: Scope<'_>, time: Timestamp, tag: &[u8]) {
-        let timer = self.timer(domain, scope, time, tag);
-        if self.pending[domain as usize].remove(&timer) {
-            self.note(timer, false);
+        let (timer, queue) = (self.timer(domain, scope, time, tag), &mut self.queues[domain as usize]);
+        if !queue.added.remove(&timer) {
+            queue.removed.extend(queue.committed.take(&timer));
         }
-    }
-
-    /// A second change of the same timer cancels the first.
-    fn note(&mut self, timer: Timer, is_set: bool) {
-        if self.changed.remove(&timer).is_none() {
-            self.changed.insert(timer, is_set);
-        }
+        queue.refresh();
     }
 
     /// When the earliest timer of a domain is due.
     #[inline]
     pub(super) fn next(&self, domain: TimeDomain) -> Option<Timestamp> {
-        self.pending[domain as usize].first().map(|timer| timer.time)
+        match self.queues[domain as usize].first {
+            [Some(committed), Some(added)] => Some(committed.min(added)),
+            [committed, added] => committed.or(added),
+        }
     }
 
     pub(super) fn pop(&mut self, domain: TimeDomain) -> Option<Timer> {
-        let timer = self.pending[domain as usize].pop_first()?;
-        self.note(timer.clone(), false);
-        Some(timer)
+        let queue = &mut self.queues[domain as usize];
+        let timer = match queue.committed.first() {
+            Some(first) if queue.added.first().is_none_or(|added| first < added) => {
+                queue.removed.push(Timer { row: Ordered(RowKey::from_slice(&first.row.0)), ..*first });
+                queue.committed.pop_first()
+            }
+            _ => queue.added.pop_first(),
+        };
+        queue.refresh();
+        timer
     }
 
     pub(super) fn write_changes(&self, writes: &mut Writes) {
-        for (timer, is_set) in &self.changed {
-            if *is_set { writes.put(&timer.row, &[]) } else { writes.delete(&timer.row) }
+        for queue in &self.queues {
+            queue.removed.iter().for_each(|timer| writes.delete(&timer.row.0));
+            queue.added.iter().for_each(|timer| writes.put(&timer.row.0, &[]));
         }
     }
 
     pub(super) fn keep_changes(&mut self) {
-        self.changed.clear();
+        for queue in &mut self.queues {
+            queue.removed = Vec::new();
+            queue.committed.extend(std::mem::take(&mut queue.added));
+            queue.refresh();
+        }
     }
 
     pub(super) fn undo_changes(&mut self) {
-        for (timer, is_set) in std::mem::take(&mut self.changed) {
-            let pending = &mut self.pending[timer.domain as usize];
-            if is_set {
-                pending.remove(&timer)
-            } else {
-                pending.insert(timer)
-            };
+        for queue in &mut self.queues {
+            queue.added.clear();
+            queue.committed.extend(std::mem::take(&mut queue.removed));
+            queue.refresh();
         }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.pending.iter().map(BTreeSet::len).sum::<usize>() * BYTES_PER_TIMER
+        self.queues.iter().map(|queue| queue.committed.len() + queue.added.len()).sum::<usize>() * BYTES_PER_TIMER
     }
 }

@@ -83,6 +83,16 @@ impl<'a> Entry<'a> {
         Ok(Entry { count, matches, written: Timestamp(written), row: value })
     }
 
+    /// Appends the value of its state row.
+    #[doc(hidden)]
+    #[inline]
+    pub fn write(&self, out: &mut Vec<u8>) {
+        varint::put_signed(out, self.written.0);
+        varint::put(out, self.count);
+        varint::put(out, self.matches);
+        out.extend_from_slice(self.row);
+    }
+
     /// The entry of a row, from what [`Buffer::find`] gave. Without a value its count is 0.
     #[inline]
     pub fn of(row: &'a [u8], value: Option<&'a [u8]>) -> Result<Self> {
@@ -144,10 +154,7 @@ impl Buffer {
         }
         // With the exact capacity in the usual case, `Bytes` takes the vector over without another allocation.
         let mut value = Vec::with_capacity(entry.row.len() + 3);
-        varint::put_signed(&mut value, entry.written.0);
-        varint::put(&mut value, entry.count);
-        varint::put(&mut value, entry.matches);
-        value.extend_from_slice(entry.row);
+        entry.write(&mut value);
         self.rows.put(cx, scope, sub, value);
     }
 }

@@ -7,6 +7,7 @@
 //! is set, and state 1 holds: side | time (signed) | found | copies | length and bytes of a sub-key | row.
 
 use super::buffer::{Buffer, Entry, Side, damaged, read_time, time_bytes};
+use crate::engine::rows::RowKey;
 use crate::engine::{Budget, Context, OrderedScan, OrderedState, Scope, StateId, TimeDomain, Timer, varint};
 use crate::error::Result;
 use crate::time::Timestamp;
@@ -117,6 +118,9 @@ pub struct IntervalJoin {
     spec: IntervalSpec,
     buffer: Buffer,
     pending: OrderedState,
+    /// The side, time and key of the last row, if the other side had no row from its interval on. A window's rows
+    /// mostly come together, and then need not look again.
+    unanswered: Option<(Side, i64, RowKey)>,
 }
 
 impl IntervalJoin {
@@ -128,7 +132,7 @@ impl IntervalJoin {
     pub fn new(spec: IntervalSpec) -> Self {
         let [lower, upper] = [spec.lower, spec.upper].map(|bound| bound.clamp(-MAX_BOUND, MAX_BOUND));
         let spec = IntervalSpec { lower, upper, ..spec };
-        IntervalJoin { spec, buffer: Buffer::new(StateId(0)), pending: OrderedState::new(StateId(1)) }
+        IntervalJoin { spec, buffer: Buffer::new(StateId(0)), pending: OrderedState::new(StateId(1)), unanswered: None }
     }
 
     /// What [`Operator::watermark_lag`](crate::engine::Operator::watermark_lag) must return.
@@ -161,12 +165,18 @@ impl IntervalJoin {
     ) -> Result<()> {
         let time = check_time(time)?;
         let from = prefix(side.other(), time - self.reach(side.other()));
-        self.probe(Probe { side, time, row, found: false, from: &from, copies: 0 }, scope, cx, front)
+        let probe = Probe { side, time, row, found: false, from: &from, copies: 0 };
+        if self.unanswered.as_ref().is_some_and(|last| (last.0, last.1, &last.2[..]) == (side, time, scope.key)) {
+            return self.store(&probe, scope, cx);
+        }
+        self.unanswered = Some((side, time, RowKey::from_slice(scope.key)));
+        self.probe(probe, scope, cx, front)
     }
 
     /// Handles one of its timers.
     pub fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, front: &mut impl Pairing) -> Result<()> {
         let scope = timer.scope();
+        self.unanswered = None;
         if let Some((side, from)) = timer.tag().split_first() {
             return self.expire(Side::of((*side).into()), from, timer, cx, front);
         }
@@ -193,6 +203,7 @@ impl IntervalJoin {
         let mut scan = OrderedScan::new(&prefix(other, last)[..if lower == upper { 9 } else { 1 }], probe.from);
         let mut budget = Budget::default();
         while let Some((sub, value)) = scan.next(&self.buffer.rows, cx, scope)? {
+            self.unanswered = None;
             let (time, entry) = (read_time(&sub)?, Entry::read(&value)?);
             if time > last {
                 break;

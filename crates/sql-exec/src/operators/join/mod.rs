@@ -3,6 +3,7 @@
 mod convert;
 mod regular;
 mod rows;
+mod store;
 mod temporal;
 #[cfg(test)]
 mod tests;

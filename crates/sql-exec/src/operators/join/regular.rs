@@ -3,17 +3,17 @@
 //! A change reads only its own row and the other side's rows of its key. A row that can be emitted alone counts the
 //! distinct rows that it matches, or stops at 1 if those are never retracted.
 //!
-//! The format is persisted. State 0 is a [`Buffer`] whose prefix is the side. While a change takes several pieces, a
+//! The format is persisted. State 0 is a `Buffer` whose prefix is the side. While a change takes several pieces, a
 //! timer without a tag is set, and state 1 holds the [`Probe`]: flags | time (signed) | found | copies | the sub-key,
 //! old row and new row, each after its length.
 
 use super::rows::Rows;
+use super::store::{Open, Place, Store};
 use crate::data::Row;
 use crate::operators::state::{Expiry, damaged, take_count, take_key};
 use crate::operators::{Change, Changes, Replay, RowOperator};
-use bytes::Bytes;
-use keystead_stream::engine::join::{Buffer, Entry, JoinType, Side};
-use keystead_stream::engine::rows::{RowKey, split};
+use keystead_stream::engine::join::{Entry, JoinType, Side};
+use keystead_stream::engine::rows::split;
 use keystead_stream::engine::{Budget, Context, Kind, OrderedScan, OrderedState, Scope, StateId, Timer, varint};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 
@@ -60,9 +60,6 @@ impl<'a> Probe<'a> {
     }
 }
 
-/// Where a row is stored, and the value there unless it has expired.
-type Place = (RowKey, Option<Bytes>);
-
 fn emit(out: &mut Changes, time: Timestamp, removed: Option<Row>, added: Option<Row>) {
     match (removed, added) {
         (Some(removed), Some(added)) => {
@@ -79,7 +76,7 @@ pub(super) struct RegularJoin {
     rows: Rows,
     /// By side: whether it has retractions.
     updating: [bool; 2],
-    buffer: Buffer,
+    store: Store,
     pending: OrderedState,
     expiry: Expiry,
     /// The first half of an update, until the second arrives in the same step.
@@ -90,8 +87,8 @@ impl RegularJoin {
     pub(super) const STATES: [(&str, &str); 2] = [("rows", "join/1"), ("pending", "join-probe/1")];
 
     pub(super) fn new(rows: Rows, updating: [bool; 2], ttl_ms: Option<u64>) -> Self {
-        let (buffer, pending) = (Buffer::new(StateId(0)), OrderedState::new(StateId(1)));
-        RegularJoin { rows, updating, buffer, pending, expiry: Expiry::new(StateId(0), ttl_ms), before: None }
+        let (store, pending) = (Store::new(StateId(0)), OrderedState::new(StateId(1)));
+        RegularJoin { rows, updating, store, pending, expiry: Expiry::new(StateId(0), ttl_ms), before: None }
     }
 
     /// Whether the output has a row of this side alone while it has this many partners.
@@ -115,42 +112,46 @@ impl RegularJoin {
         self.expiry.is_live(entry.written.0, cx.now())
     }
 
-    fn place(&self, side: Side, row: &[u8], scope: Scope<'_>, cx: &Context<'_>) -> Result<Place> {
-        let (sub, value) = self.buffer.find(cx, scope, &[side as u8], row)?;
-        let is_live = self.is_live(&Entry::of(row, value.as_deref())?, cx);
-        Ok((sub, value.filter(|_| is_live)))
+    /// Where a row is stored, with the value there unless it has expired.
+    fn place(&mut self, side: Side, row: &[u8], key: Open<'_>, cx: &Context<'_>) -> Result<Place> {
+        let mut place = self.store.place(cx, key, side, row)?;
+        if !self.is_live(&Entry::of(row, place.value.as_deref())?, cx) {
+            place.value = None;
+        }
+        Ok(place)
     }
 
     /// Removes the old row, and then joins both.
-    fn begin(&mut self, mut probe: Probe<'_>, scope: Scope<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+    fn begin(&mut self, mut probe: Probe<'_>, key: Open<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         let side = probe.side;
         // The retraction of a row that has expired is ignored.
         if let Some(old) = probe.old.take()
-            && let Some((sub, value)) = self.buffer.find_stored(cx, scope, &[side as u8], old)?
+            && let Some((sub, value)) =
+                self.store.read(cx, key, &[side]).find_stored(cx, key.scope, &[side as u8], old)?
             && let entry = Entry::read(&value)?
             && self.is_live(&entry, cx)
         {
             if probe.new == Some(old) {
                 let written = Timestamp(self.expiry.stamp(cx));
                 if written != entry.written {
-                    self.buffer.put(cx, scope, &sub, &Entry { written, ..entry });
+                    self.store.put(cx, key, &sub, &Entry { written, ..entry })?;
                 }
                 return Ok(());
             }
             (probe.old, probe.was_last) = (Some(old), entry.count == 1);
             probe.was_alone = self.is_alone(side, entry.matches);
-            self.buffer.put(cx, scope, &sub, &Entry { count: entry.count.saturating_sub(1), ..entry });
+            self.store.put(cx, key, &sub, &Entry { count: entry.count.saturating_sub(1), ..entry })?;
         }
-        let place = probe.new.map(|new| self.place(side, new, scope, cx)).transpose()?;
-        probe.is_first = matches!(place, Some((_, None)));
-        self.run(probe, place, scope, cx, out)
+        let place = probe.new.map(|new| self.place(side, new, key, cx)).transpose()?;
+        probe.is_first = place.as_ref().is_some_and(|place| place.value.is_none());
+        self.run(probe, place, key, cx, out)
     }
 
     fn run(
         &mut self,
         mut probe: Probe<'_>,
         place: Option<Place>,
-        scope: Scope<'_>,
+        key: Open<'_>,
         cx: &mut Context<'_>,
         out: &mut Changes,
     ) -> Result<()> {
@@ -161,20 +162,21 @@ impl RegularJoin {
             Side::Right => probe.was_last || probe.is_first,
         };
         let needs_one = !emits_pairs && side == Side::Left && !self.updating[1];
-        let (mut scan, mut budget) = (OrderedScan::new(&[side.other() as u8], probe.from), Budget::default());
-        while needs_partners
+        let mut partners = if needs_partners { self.store.partners(cx, key, side.other(), probe.from)? } else { None };
+        let mut budget = Budget::default();
+        while let Some(partners) = &mut partners
             && !(needs_one && probe.found > 0)
-            && let Some((sub, value)) = scan.next(&self.buffer.rows, cx, scope)?
+            && let Some((sub, value)) = partners.next(&self.store, cx, key)?
         {
-            let entry = Entry::read(&value)?;
+            let entry = Entry::read(value)?;
             let is_done = match self.is_live(&entry, cx) {
                 _ if budget.is_spent() => false,
-                true => self.meet(&mut probe, (&sub, entry), &mut budget, scope, cx, out)?,
+                true => self.meet(&mut probe, (sub, entry), &mut budget, key, cx, out)?,
                 false => true,
             };
             if !is_done {
-                self.pending.put(cx, scope, &[], Probe { from: &sub, ..probe }.encode());
-                Budget::postpone(cx, scope, &[]);
+                self.pending.put(cx, key.scope, &[], Probe { from: sub, ..probe }.encode());
+                Budget::postpone(cx, key.scope, &[]);
                 return Ok(());
             }
             probe.copies = 0;
@@ -184,10 +186,10 @@ impl RegularJoin {
         let removed = self.single(side, probe.old.filter(|_| probe.was_alone))?;
         emit(out, probe.time, removed, self.single(side, probe.new.filter(|_| self.is_alone(side, probe.found)))?);
         if let Some(new) = probe.new.filter(|_| !self.is_finished(side, probe.found)) {
-            let (sub, value) = place.map_or_else(|| self.place(side, new, scope, cx), Ok)?;
-            let (entry, written) = (Entry::of(new, value.as_deref())?, Timestamp(self.expiry.stamp(cx)));
+            let place = place.map_or_else(|| self.place(side, new, key, cx), Ok)?;
+            let (entry, written) = (Entry::of(new, place.value.as_deref())?, Timestamp(self.expiry.stamp(cx)));
             let matches = if entry.count == 0 { probe.found } else { entry.matches };
-            self.buffer.put(cx, scope, &sub, &Entry { count: entry.count + 1, matches, written, row: new });
+            self.store.add(cx, key, &place, &Entry { count: entry.count + 1, matches, written, row: new })?;
         }
         Ok(())
     }
@@ -198,13 +200,14 @@ impl RegularJoin {
         probe: &mut Probe<'_>,
         (sub, entry): (&[u8], Entry<'_>),
         budget: &mut Budget,
-        scope: Scope<'_>,
+        key: Open<'_>,
         cx: &mut Context<'_>,
         out: &mut Changes,
     ) -> Result<bool> {
         let (side, other, emits_pairs) = (probe.side, probe.side.other(), self.rows.join_type.emits_pairs());
         let mut pair = |row: Option<&[u8]>| {
             let Some((left, right)) = row.map(|row| side.order(row, entry.row)) else { return Ok(None) };
+            self.rows.recycle(out);
             self.rows.pair(left, right, cx)
         };
         let (mut removed, mut added) = (pair(probe.old)?, pair(probe.new)?);
@@ -229,7 +232,7 @@ impl RegularJoin {
             if budget.is_spent() {
                 return Ok(false);
             }
-            budget.spend(bytes + scope.key.len());
+            budget.spend(bytes + key.scope.key.len());
             probe.copies += 1;
             let (mut removed, added) = match probe.copies == entry.count {
                 true => (removed.take(), added.take()),
@@ -243,9 +246,9 @@ impl RegularJoin {
         }
         probe.found += u64::from(is_partner);
         if matches != entry.matches {
-            budget.spend(scope.key.len() + entry.row.len());
+            budget.spend(key.scope.key.len() + entry.row.len());
             let count = if self.is_finished(other, matches) { 0 } else { entry.count };
-            self.buffer.put(cx, scope, sub, &Entry { count, matches, ..entry });
+            self.store.put(cx, key, sub, &Entry { count, matches, ..entry })?;
         }
         Ok(true)
     }
@@ -272,22 +275,25 @@ impl RowOperator for RegularJoin {
         }
         let (was_last, is_first, was_alone) = (false, false, false);
         let probe = Probe { side, time, old, new, was_last, is_first, was_alone, found: 0, from: &[], copies: 0 };
-        self.begin(probe, change.scope, cx, out)
+        let key = self.store.open(cx, change.scope)?;
+        self.begin(probe, key, cx, out)
     }
 
     fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         let Some(expired) = self.expiry.sweep(timer, cx)? else {
             let pending = self.pending.get(cx, timer.scope(), &[])?.ok_or_else(damaged)?;
             self.pending.delete(cx, timer.scope(), &[]);
-            return self.run(Probe::decode(&pending).ok_or_else(damaged)?, None, timer.scope(), cx, out);
+            let key = self.store.open(cx, timer.scope())?;
+            return self.run(Probe::decode(&pending).ok_or_else(damaged)?, None, key, cx, out);
         };
         for row in expired {
             let (scope, sub) = split(&row).ok_or_else(damaged)?;
+            let key = self.store.open(cx, scope)?;
             // This step may have written the row again.
-            if let Some(value) = self.buffer.rows.get(cx, scope, sub)?
+            if let Some(value) = self.store.read(cx, key, &[Side::Left, Side::Right]).rows.get(cx, scope, sub)?
                 && !self.is_live(&Entry::read(&value)?, cx)
             {
-                self.buffer.rows.delete(cx, scope, sub);
+                self.store.put(cx, key, sub, &Entry::of(&[], None)?)?;
             }
         }
         Ok(())
@@ -297,8 +303,12 @@ impl RowOperator for RegularJoin {
         if self.before.is_some() {
             return Err(Error::new(ErrorKind::Fatal, "a join has received only the first half of an update"));
         }
-        self.buffer.rows.flush(cx)?;
+        self.store.flush(cx)?;
         self.pending.flush(cx)
+    }
+
+    fn decoded_columns(&self, input: usize) -> usize {
+        self.rows.strict_keys[input].iter().max().map_or(0, |last| last + 1)
     }
 
     fn as_replay(&mut self) -> Option<&mut dyn Replay> {
@@ -306,7 +316,7 @@ impl RowOperator for RegularJoin {
     }
 
     fn cached_bytes(&self) -> usize {
-        0
+        self.store.bytes()
     }
 }
 
@@ -323,8 +333,10 @@ impl Replay for RegularJoin {
             [] => Default::default(),
             rest => (take_key(rest)?, take_key(rest)?, take_count(rest)?),
         };
+        let key = self.store.open(cx, scope)?;
+        self.store.read(cx, key, &[Side::Left, Side::Right]);
         let (mut scan, mut budget) = (OrderedScan::new(&[], &from), Budget::default());
-        while let Some((sub, value)) = scan.next(&self.buffer.rows, cx, scope)? {
+        while let Some((sub, value)) = scan.next(&self.store.read(cx, key, &[]).rows, cx, scope)? {
             let (entry, side) = (Entry::read(&value)?, Side::of(usize::from(*sub.first().ok_or_else(damaged)?)));
             let (is_live, is_alone) = (self.is_live(&entry, cx), self.is_alone(side, entry.matches));
             let mut partners = OrderedScan::new(&[Side::Right as u8], &std::mem::take(&mut partner));
@@ -350,7 +362,7 @@ impl Replay for RegularJoin {
                     cursor => return Ok(cursor),
                 }
             }
-            while let Some((at, stored)) = partners.next(&self.buffer.rows, cx, scope)? {
+            while let Some((at, stored)) = partners.next(&self.store.read(cx, key, &[]).rows, cx, scope)? {
                 let other = Entry::read(&stored)?;
                 let row = if self.is_live(&other, cx) { self.rows.pair(entry.row, other.row, cx)? } else { None };
                 if let Some(cursor) =

@@ -4,6 +4,7 @@ use crate::data::text::to_text;
 use crate::data::{Row, SqlType, Value, codec};
 use crate::expr::RowEvaluator;
 use crate::functions::Functions;
+use crate::operators::Changes;
 use crate::plan::{Join, Node};
 use keystead_stream::Result;
 use keystead_stream::engine::join::{JoinType, Side};
@@ -22,7 +23,7 @@ pub(super) struct Rows {
     types: Arc<[SqlType]>,
     left_width: usize,
     /// By side: the key columns in which `NULL` matches nothing.
-    strict_keys: [Vec<usize>; 2],
+    pub(super) strict_keys: [Vec<usize>; 2],
     condition: Option<RowEvaluator>,
     scratch: Row,
 }
@@ -52,15 +53,25 @@ impl Rows {
         if side == Side::Right && !self.join_type.emits_pairs() && self.condition.is_none() { &[] } else { row }
     }
 
+    /// Has the next pair use the memory of a row that has been passed on.
+    #[inline]
+    pub(super) fn recycle(&mut self, out: &mut Changes) {
+        if self.scratch.is_empty()
+            && let Some(row) = out.spare.pop()
+        {
+            self.scratch = row;
+        }
+    }
+
     /// The output row of a pair that meets the condition; an empty one in a semi or anti join. If the condition fails,
     /// the error policy applies to the pair.
     pub(super) fn pair(&mut self, left: &[u8], right: &[u8], cx: &mut Context<'_>) -> Result<Option<Row>> {
         let emits = self.join_type.emits_pairs();
         if emits || self.condition.is_some() {
-            self.scratch.clear();
-            self.scratch.reserve_exact(self.types.len());
-            codec::read_row(left, &mut self.scratch)?;
-            codec::read_row(right, &mut self.scratch)?;
+            self.scratch.reserve_exact(self.types.len().saturating_sub(self.scratch.len()));
+            let middle = codec::load_columns(left, &mut self.scratch, 0..usize::MAX)?;
+            let end = codec::load_columns(right, &mut self.scratch, middle..usize::MAX)?;
+            self.scratch.truncate(end);
         }
         match self.condition.as_ref().map_or(Ok(true), |condition| contain(|| condition.test(&self.scratch))) {
             Ok(holds) => Ok(holds.then(|| if emits { std::mem::take(&mut self.scratch) } else { Row::new() })),

@@ -145,6 +145,33 @@ fn regular_joins_follow_inserts_updates_and_deletes() {
 }
 
 #[test]
+fn a_regular_join_stays_right_when_keys_and_rows_outgrow_its_cache() {
+    let mut bench = start(&plan(JoinKind::Regular, JoinType::Full, [true; 2], |_| {}), Setup::batched().partitions(1));
+    let (random, mut sides, mut changes) = (&mut StdRng::seed_from_u64(1), [Vec::new(), Vec::new()], Vec::new());
+    for step in 0..600 {
+        let (side, key) = (random.random_range(0..2), random.random_range(-20..20).max(0));
+        if random.random_ratio(1, 4) && !sides[side].is_empty() {
+            let (_, old) = sides[side].swap_remove(step % sides[side].len());
+            bench.send(side, Kind::Delete, 0, old).unwrap();
+        } else {
+            let new = row(key, random.random_range(0..40));
+            bench.insert(side, 0, new.clone()).unwrap();
+            sides[side].push((0, new));
+        }
+        if step % 10 == 9 {
+            changes.extend(bench.take().unwrap());
+            // The cache keeps this row for its partner, and is emptied when it has twenty of them.
+            let key = -(step as i64);
+            bench.insert(0, 0, vec![Value::Int(key), Value::Null, Value::Text("x".repeat(400_000))]).unwrap();
+            bench.insert(1, 0, row(key, 0)).unwrap();
+            assert_eq!(apply(bench.take().unwrap()).len(), 1);
+        }
+    }
+    let expected = Options(false, false).nested_loop(JoinType::Full, &sides, (0, 0));
+    assert_eq!(apply(changes), Vec::from_iter(expected.into_iter().map(|(_, row)| row)));
+}
+
+#[test]
 fn interval_and_window_joins_agree_with_a_nested_loop_and_emit_nothing_late() {
     for seed in 0..96 {
         let (random, bit) = (&mut StdRng::seed_from_u64(seed), |at: u64| (seed / 6) >> at & 1 == 1);

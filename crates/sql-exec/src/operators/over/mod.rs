@@ -196,13 +196,13 @@ impl Work<'_, '_> {
 
     /// Enters the next waiting row of this time, if one is left.
     fn enter_peer(&mut self, time: i64) -> Result<bool> {
-        let mut from = self.partition.entered.clone();
+        let mut from = Key::from_slice(&self.partition.entered);
         from.push(0);
         let next = self.partition.waiting.rows.seek(self.cx, &from)?;
         let Some((key, encoded)) = next.filter(|(key, _)| time_of(key) == time) else { return Ok(false) };
         self.piece.count(encoded);
         let row = decode(encoded, self.shape.is_read.len())?;
-        self.partition.entered.clone_from(key);
+        self.partition.entered = Key::from_slice(key);
         self.enter(time, &row).map(|()| true)
     }
 
@@ -355,6 +355,10 @@ impl RowOperator for Frames {
 
     fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
         self.partitions.flush(&self.shape, cx, |_, _, _| Ok(()))
+    }
+
+    fn decoded_columns(&self, _: usize) -> usize {
+        if self.shape.by_arrival { usize::MAX } else { 0 }
     }
 
     fn cached_bytes(&self) -> usize {

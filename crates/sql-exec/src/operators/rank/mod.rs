@@ -41,6 +41,11 @@ pub(super) fn build(rank: &Rank, input: &Input, unique_key: Option<&[usize]>) ->
     if is_single(rank, input) { single::build(rank, input) } else { top::build(rank, input, unique_key) }
 }
 
+/// How many leading columns an order reads.
+fn columns_of(order: &RankOrder) -> usize {
+    if let RankOrder::Columns(keys) = order { keys.iter().map(|key| key.column + 1).max().unwrap_or(0) } else { 0 }
+}
+
 fn is_single(rank: &Rank, input: &Input) -> bool {
     rank.range == (1, 1) && rank.window.is_none() && !input.is_updating
 }

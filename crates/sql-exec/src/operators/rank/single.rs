@@ -185,6 +185,10 @@ impl RowOperator for Single {
         self.kept.flush(&(), cx, |kept, _, _| kept.emit(width, with_number, out))
     }
 
+    fn decoded_columns(&self, _: usize) -> usize {
+        super::columns_of(&self.order)
+    }
+
     fn as_replay(&mut self) -> Option<&mut dyn Replay> {
         Some(self)
     }

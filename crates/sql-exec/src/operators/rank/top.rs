@@ -273,6 +273,10 @@ impl RowOperator for Top {
         })
     }
 
+    fn decoded_columns(&self, _: usize) -> usize {
+        if self.shape.rank.window.is_some() { usize::MAX } else { super::columns_of(&self.shape.rank.order) }
+    }
+
     fn as_replay(&mut self) -> Option<&mut dyn Replay> {
         Some(self)
     }

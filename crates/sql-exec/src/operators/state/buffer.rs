@@ -2,7 +2,6 @@
 
 use super::{Key, Place, Sorted, take_count};
 use crate::operators::Change;
-use bytes::Bytes;
 use keystead_stream::engine::{Context, Scope, TimeDomain, varint};
 use keystead_stream::{Result, Timestamp};
 
@@ -48,7 +47,7 @@ impl Piece {
 
 /// Encoded rows under the key: time | order among rows of that time | number of the arrival.
 pub struct Buffer {
-    pub(crate) rows: Sorted<Bytes>,
+    pub(crate) rows: Sorted<Key>,
     len: u64,
     arrivals: u64,
 }
@@ -85,7 +84,7 @@ impl Buffer {
         let mut key = time_key(time);
         key.extend_from_slice(order);
         put_counter(&mut key, self.arrivals);
-        self.rows.insert(&key, Bytes::copy_from_slice(row));
+        self.rows.insert(&key, Key::from_slice(row));
         (self.len, self.arrivals) = (self.len + 1, self.arrivals + 1);
     }
 
@@ -115,7 +114,7 @@ impl Buffer {
     }
 
     /// Removes the earliest row.
-    pub fn pop(&mut self, cx: &Context<'_>) -> Result<Bytes> {
+    pub fn pop(&mut self, cx: &Context<'_>) -> Result<Key> {
         let (_, row) = self.rows.pop_first(cx)?.ok_or_else(super::damaged)?;
         self.len = self.len.saturating_sub(1);
         Ok(row)

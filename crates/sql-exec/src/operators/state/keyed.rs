@@ -4,7 +4,7 @@
 //! generation is the stamp at the key's creation. It separates a key's rows from those of its expired predecessor,
 //! which may take many steps to delete.
 
-use super::{Expiry, HEADERS, ROWS, Sorted, Stored, damaged, take_signed};
+use super::{Expiry, HEADERS, ROWS, Seen, Sorted, Stored, damaged, take_signed, widen};
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use keystead_stream::engine::rows::{self, RowKey};
@@ -56,9 +56,13 @@ impl Place {
 
     /// The start of the row keys with this tag. No tag of a key may be a prefix of another.
     pub(crate) fn prefix(&self, tag: &[u8]) -> RowKey {
-        let mut prefix = self.prefix.clone();
+        let mut prefix = RowKey::from_slice(&self.prefix);
         prefix.extend_from_slice(tag);
         prefix
+    }
+
+    pub(crate) fn seen(&self, tag: &[u8]) -> Seen {
+        Seen::new(self.prefix(tag), self.is_new)
     }
 
     pub(crate) fn sorted<V: Stored>(&self, tag: &[u8]) -> Sorted<V> {
@@ -69,7 +73,7 @@ impl Place {
 struct Entry<S> {
     /// The key of the header row. It ends with the scope's key and the sub-key.
     row: RowKey,
-    hash: u64,
+    hash: u32,
     state: S,
     stamp: i64,
     generation: i64,
@@ -80,12 +84,15 @@ struct Entry<S> {
 
 /// A write-back cache of the states of an operator's keys. Sub-keys must all have one length.
 pub struct Keyed<S> {
-    index: HashTable<u32>,
+    /// The hash and index of each entry.
+    index: HashTable<(u32, u32)>,
     hasher: RandomState,
     entries: Vec<Option<Entry<S>>>,
     free: Vec<u32>,
     /// Slot and index of the changed entries.
     changed: Vec<(u16, u32)>,
+    /// Whether the state was empty at its first use, so that a key which is not here has no rows.
+    has_all: Option<bool>,
     expiry: Expiry,
     bytes: usize,
 }
@@ -98,6 +105,7 @@ impl<S: KeyState> Keyed<S> {
             entries: Vec::new(),
             free: Vec::new(),
             changed: Vec::new(),
+            has_all: None,
             expiry: Expiry::new(HEADERS, ttl_ms),
             bytes: 0,
         }
@@ -185,7 +193,7 @@ impl<S: KeyState> Keyed<S> {
             if entry.is_committed {
                 cx.store(&entry.row, None)?;
             }
-            if let Ok(found) = self.index.find_entry(entry.hash, |other| *other == at) {
+            if let Ok(found) = self.index.find_entry(widen(entry.hash), |(_, other)| *other == at) {
                 found.remove();
             }
             self.entries[at as usize] = None;
@@ -196,7 +204,7 @@ impl<S: KeyState> Keyed<S> {
 
     /// An estimate of the memory that it takes.
     pub fn bytes(&self) -> usize {
-        self.entries.capacity() * (size_of::<Option<Entry<S>>>() + 8) + self.bytes
+        self.entries.capacity() * (size_of::<Option<Entry<S>>>() + 16) + self.bytes
     }
 
     #[inline]
@@ -215,10 +223,16 @@ impl<S: KeyState> Keyed<S> {
 
     #[inline]
     fn find(&mut self, shape: &S::Shape, cx: &mut Context<'_>, scope: Scope<'_>, sub: &[u8]) -> Result<u32> {
-        let (hash, entries) = (self.hasher.hash_one((scope.key, sub)), &self.entries);
-        let is_wanted = |entry: &Entry<S>| entry.hash == hash && rows::split(&entry.row) == Some((scope, sub));
-        let at = match self.index.find(hash, |at| entries[*at as usize].as_ref().is_some_and(is_wanted)) {
-            Some(at) => *at,
+        let (hash, entries) = (self.hasher.hash_one((scope.key, sub)) as u32, &self.entries);
+        let is_wanted = |entry: &Entry<S>| {
+            let is_same = |a, b| rows::compare(a, b).is_eq();
+            rows::split(&entry.row).is_some_and(|(own, own_sub)| {
+                own.slot == scope.slot && is_same(own.key, scope.key) && is_same(own_sub, sub)
+            })
+        };
+        let is_match = |(own, at): &(u32, u32)| *own == hash && entries[*at as usize].as_ref().is_some_and(is_wanted);
+        let at = match self.index.find(widen(hash), is_match) {
+            Some((_, at)) => *at,
             None => self.load(shape, cx, scope, sub, hash)?,
         };
         let entry = self.entries[at as usize].as_mut().ok_or_else(damaged)?;
@@ -234,15 +248,20 @@ impl<S: KeyState> Keyed<S> {
         Ok(at)
     }
 
-    fn load(&mut self, shape: &S::Shape, cx: &Context<'_>, scope: Scope<'_>, sub: &[u8], hash: u64) -> Result<u32> {
+    fn load(&mut self, shape: &S::Shape, cx: &Context<'_>, scope: Scope<'_>, sub: &[u8], hash: u32) -> Result<u32> {
         let row = cx.row(HEADERS, scope, sub);
-        let stored = if S::HAS_HEADER { cx.stored(&row)? } else { None };
+        let has_all = match self.has_all {
+            Some(has_all) => has_all,
+            None => *self.has_all.insert(cx.is_known_empty(if S::HAS_HEADER { HEADERS } else { ROWS })?),
+        };
+        let stored = if S::HAS_HEADER && !has_all { cx.stored(&row)? } else { None };
         let (mut header, mut stamp, mut age) = (stored.as_deref(), self.expiry.now(cx), 0);
         if let Some(header) = &mut header {
             (stamp, age) = (take_signed(header)?, take_signed(header)?);
         }
         let (generation, is_committed) = (stamp.wrapping_sub(age), header.is_some());
-        let state = S::open(shape, &Place::new(cx, scope, sub, generation, S::HAS_HEADER && !is_committed), header)?;
+        let is_new = has_all || S::HAS_HEADER && !is_committed;
+        let state = S::open(shape, &Place::new(cx, scope, sub, generation, is_new), header)?;
         let bytes = row.len() + header.map_or(0, <[u8]>::len) + state.bytes();
         self.bytes += bytes;
         let at = self.free.pop().unwrap_or_else(|| {
@@ -251,8 +270,7 @@ impl<S: KeyState> Keyed<S> {
         });
         self.entries[at as usize] =
             Some(Entry { row, hash, state, stamp, generation, bytes, is_committed, is_changed: false });
-        let entries = &self.entries;
-        self.index.insert_unique(hash, at, |at| entries[*at as usize].as_ref().map_or(0, |entry| entry.hash));
+        self.index.insert_unique(widen(hash), (hash, at), |(hash, _)| widen(*hash));
         Ok(at)
     }
 }

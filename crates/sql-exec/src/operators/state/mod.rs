@@ -6,6 +6,8 @@
 mod buffer;
 mod expiry;
 mod keyed;
+mod map;
+mod seen;
 mod sorted;
 
 pub use buffer::{Buffer, Piece};
@@ -13,6 +15,7 @@ pub(crate) use buffer::{put_counter, time_key, time_of};
 pub(crate) use expiry::Expiry;
 pub use keyed::{KeyState, Keyed, Place};
 pub(crate) use keyed::{live_header, purge};
+pub(crate) use seen::Seen;
 pub use sorted::Key;
 pub(crate) use sorted::{Sorted, Stored};
 
@@ -40,4 +43,10 @@ pub fn take_signed(bytes: &mut &[u8]) -> Result<i64> {
 #[inline]
 pub(crate) fn take_key(bytes: &mut &[u8]) -> Result<Key> {
     varint::take_bytes(bytes).map(Key::from_slice).ok_or_else(damaged)
+}
+
+/// A hash table uses both the lowest and the highest bits of a hash.
+#[inline]
+pub(crate) fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
 }

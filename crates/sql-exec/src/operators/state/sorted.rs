@@ -1,18 +1,16 @@
 //! The ordered rows under one prefix, decoded, cached and written back at the end of the step.
 
+use super::map::SmallMap;
 use bytes::Bytes;
 use keystead_stream::engine::Context;
 use keystead_stream::engine::rows::RowKey;
 use keystead_stream::{Error, ErrorKind, Result};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use smallvec::SmallVec;
 
 /// Rows per read.
 const PAGE: usize = 64;
 /// A row key holds 64 KiB, with the prefix and its key of up to 4 KiB.
 const MAX_KEY_BYTES: usize = 56 << 10;
-/// The entries of one node of a `BTreeMap`.
-const NODE_ENTRIES: usize = 11;
 
 /// What follows the prefix in a row's key.
 pub type Key = RowKey;
@@ -34,6 +32,17 @@ impl Stored for Bytes {
     }
 }
 
+/// A short row then needs no allocation.
+impl Stored for Key {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self> {
+        Ok(Key::from_slice(&bytes))
+    }
+}
+
 struct Entry<V> {
     value: V,
     /// The length of the committed key and value.
@@ -49,20 +58,25 @@ struct Entry<V> {
 pub(crate) struct Sorted<V> {
     prefix: RowKey,
     /// Every entry before `unread`, and the later ones that have been used.
-    live: BTreeMap<Key, Entry<V>>,
+    live: SmallMap<Entry<V>>,
     /// `None` once all committed rows have been read.
     unread: Option<Key>,
-    changed: Vec<Key>,
-    /// The committed rows that this step deletes.
-    removed: BTreeSet<Key>,
+    step: Option<Box<Step>>,
     stored_bytes: usize,
+}
+
+/// What a step has done to a map.
+#[derive(Default)]
+struct Step {
+    changed: SmallVec<[Key; 1]>,
+    /// The committed rows that it deletes.
+    removed: SmallMap<()>,
 }
 
 impl<V: Stored> Sorted<V> {
     /// `is_empty` says that no row with this prefix is committed, which saves the reads.
     pub(crate) fn new(prefix: RowKey, is_empty: bool) -> Self {
-        let (live, removed, unread) = (BTreeMap::new(), BTreeSet::new(), (!is_empty).then(Key::new));
-        Sorted { prefix, live, unread, changed: Vec::new(), removed, stored_bytes: 0 }
+        Sorted { prefix, live: SmallMap::default(), unread: (!is_empty).then(Key::new), step: None, stored_bytes: 0 }
     }
 
     #[inline]
@@ -77,27 +91,28 @@ impl<V: Stored> Sorted<V> {
         self.fetch(cx, key)?;
         let Some(entry) = self.live.get_mut(key) else { return Ok(None) };
         if !std::mem::replace(&mut entry.is_changed, true) {
-            self.changed.push(Key::from_slice(key));
+            self.step.get_or_insert_default().changed.push(Key::from_slice(key));
         }
         Ok(Some(&mut entry.value))
     }
 
     /// Adds a value under a key that is absent.
     pub(crate) fn insert(&mut self, key: &[u8], value: V) {
-        let entry = Entry { value, size: 0, is_committed: self.removed.remove(key), is_changed: true };
-        self.changed.push(Key::from_slice(key));
-        self.live.insert(Key::from_slice(key), entry);
+        let step = self.step.get_or_insert_default();
+        step.changed.push(Key::from_slice(key));
+        self.live
+            .insert(key, Entry { value, size: 0, is_committed: step.removed.remove(key).is_some(), is_changed: true });
     }
 
     pub(crate) fn remove(&mut self, cx: &Context<'_>, key: &[u8]) -> Result<Option<V>> {
         self.fetch(cx, key)?;
-        Ok(self.live.remove_entry(key).map(|(key, entry)| self.forget(&key, entry)))
+        Ok(self.live.remove(key).map(|entry| self.forget(key, entry)))
     }
 
     #[inline]
     pub(crate) fn first(&mut self, cx: &Context<'_>) -> Result<Option<(&Key, &V)>> {
         self.reach(cx, &[])?;
-        Ok(self.live.first_key_value().map(|(key, entry)| (key, &entry.value)))
+        Ok(self.live.first().map(|(key, entry)| (key, &entry.value)))
     }
 
     pub(crate) fn pop_first(&mut self, cx: &Context<'_>) -> Result<Option<(Key, V)>> {
@@ -110,18 +125,18 @@ impl<V: Stored> Sorted<V> {
     /// The first entry whose key is not before `from`.
     pub(crate) fn seek(&mut self, cx: &Context<'_>, from: &[u8]) -> Result<Option<(&Key, &V)>> {
         self.reach(cx, from)?;
-        Ok(self.live.range::<[u8], _>((Included(from), Unbounded)).next().map(|(key, entry)| (key, &entry.value)))
+        Ok(self.live.seek(from).map(|(key, entry)| (key, &entry.value)))
     }
 
     /// The first `count` entries.
     pub(crate) fn head(&mut self, cx: &Context<'_>, count: usize) -> Result<impl Iterator<Item = &V> + use<'_, V>> {
         while let Some(from) = self.unread.clone() {
-            if self.live.range::<[u8], _>((Unbounded, Excluded(&from[..]))).take(count).count() == count {
+            if self.live.through(Some(&from)).take(count).count() == count {
                 break;
             }
             self.unread = self.read(cx, &from, count.max(PAGE))?;
         }
-        Ok(self.live.values().take(count).map(|entry| &entry.value))
+        Ok(self.live.through(None).take(count).map(|(_, entry)| &entry.value))
     }
 
     /// The entries up to the key `last`, inclusive.
@@ -133,14 +148,14 @@ impl<V: Stored> Sorted<V> {
         while let Some(from) = self.unread.take_if(|from| from[..] <= *last) {
             self.unread = self.read(cx, &from, PAGE)?;
         }
-        Ok(self.live.range::<[u8], _>((Unbounded, Included(last))).map(|(_, entry)| &entry.value))
+        Ok(self.live.through(Some(last)).map(|(_, entry)| &entry.value))
     }
 
     pub(crate) fn all(&mut self, cx: &Context<'_>) -> Result<impl DoubleEndedIterator<Item = (&Key, &V)> + use<'_, V>> {
         while let Some(from) = self.unread.take() {
             self.unread = self.read(cx, &from, PAGE * PAGE)?;
         }
-        Ok(self.live.iter().map(|(key, entry)| (key, &entry.value)))
+        Ok(self.live.through(None).map(|(key, entry)| (key, &entry.value)))
     }
 
     /// The values that this step has changed.
@@ -150,27 +165,23 @@ impl<V: Stored> Sorted<V> {
 
     /// Whether it is known to have no entry.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.live.is_empty() && self.unread.is_none()
+        self.live.first().is_none() && self.unread.is_none()
     }
 
     /// Writes the step's changes.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) -> Result<()> {
-        if self.changed.is_empty() && self.removed.is_empty() {
-            return Ok(());
-        }
+        let Some(mut step) = self.step.take() else { return Ok(()) };
         // One buffer holds the prefix, the key and the value.
         let (mut row, head) = (Vec::with_capacity(128), self.prefix.len());
         row.extend_from_slice(&self.prefix);
-        for key in std::mem::take(&mut self.removed) {
+        while let Some((key, ())) = step.removed.pop_first() {
             row.truncate(head);
             row.extend_from_slice(&key);
             cx.store(&row, None)?;
         }
-        for key in std::mem::take(&mut self.changed) {
+        for key in step.changed {
             let Some(entry) = self.live.get_mut(&key).filter(|entry| entry.is_changed) else { continue };
-            if key.len() > MAX_KEY_BYTES {
-                return Err(key_too_large(key.len()));
-            }
+            check_key(&key)?;
             row.truncate(head);
             row.extend_from_slice(&key);
             entry.value.encode(&mut row);
@@ -185,15 +196,14 @@ impl<V: Stored> Sorted<V> {
 
     /// An estimate of the memory that it takes.
     pub(crate) fn bytes(&self) -> usize {
-        let slots = if self.live.is_empty() { 0 } else { (self.live.len() * 3 / 2).max(NODE_ENTRIES) };
-        slots * size_of::<(Key, Entry<V>)>() + self.stored_bytes
+        self.live.bytes() + self.stored_bytes
     }
 
     /// Makes sure that the entry of `key`, if there is one, is in `live`.
     #[inline]
     fn fetch(&mut self, cx: &Context<'_>, key: &[u8]) -> Result<()> {
         match &self.unread {
-            Some(unread) if unread[..] <= *key && !self.live.contains_key(key) => self.load(cx, key),
+            Some(unread) if unread[..] <= *key && self.live.get(key).is_none() => self.load(cx, key),
             _ => Ok(()),
         }
     }
@@ -210,12 +220,18 @@ impl<V: Stored> Sorted<V> {
     /// Makes sure that the first entry from the key `from` on is in `live`.
     #[inline]
     fn reach(&mut self, cx: &Context<'_>, from: &[u8]) -> Result<()> {
-        let Some(mut end) = self.unread.clone() else { return Ok(()) };
+        match &self.unread {
+            Some(unread) => self.read_on(cx, from, Key::from_slice(unread)),
+            None => Ok(()),
+        }
+    }
+
+    fn read_on(&mut self, cx: &Context<'_>, from: &[u8], mut end: Key) -> Result<()> {
         let is_contiguous = *from <= end[..];
         if !is_contiguous {
             end = Key::from_slice(from);
         }
-        while self.live.range::<[u8], _>((Included(from), Unbounded)).next().is_none_or(|(key, _)| *key >= end) {
+        while self.live.seek(from).is_none_or(|(key, _)| *key >= end) {
             let next = self.read(cx, &end, PAGE)?;
             if is_contiguous {
                 self.unread.clone_from(&next);
@@ -240,19 +256,21 @@ impl<V: Stored> Sorted<V> {
     }
 
     fn adopt(&mut self, key: &[u8], value: Bytes) -> Result<()> {
-        if !self.removed.contains(key) && !self.live.contains_key(key) {
+        if self.step.as_ref().is_none_or(|step| step.removed.get(key).is_none()) && self.live.get(key).is_none() {
             let size = key.len() + value.len();
             let entry = Entry { value: V::decode(value)?, size: size as u32, is_committed: true, is_changed: false };
             self.stored_bytes += size;
-            self.live.insert(Key::from_slice(key), entry);
+            self.live.insert(key, entry);
         }
         Ok(())
     }
 
-    fn forget(&mut self, key: &Key, entry: Entry<V>) -> V {
+    fn forget(&mut self, key: &[u8], entry: Entry<V>) -> V {
         self.stored_bytes -= entry.size as usize;
         if entry.is_committed {
-            self.removed.insert(key.clone());
+            self.step.get_or_insert_default().removed.insert(key, ());
+        } else if self.live.first().is_none() {
+            self.step.take_if(|step| step.removed.first().is_none());
         }
         entry.value
     }
@@ -263,6 +281,11 @@ impl<V: Stored> Sorted<V> {
         row.extend_from_slice(key);
         row
     }
+}
+
+#[inline]
+pub(super) fn check_key(key: &[u8]) -> Result<()> {
+    if key.len() > MAX_KEY_BYTES { Err(key_too_large(key.len())) } else { Ok(()) }
 }
 
 #[cold]

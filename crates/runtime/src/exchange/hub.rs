@@ -95,6 +95,11 @@ impl Hub {
         Timestamp(self.watermarks[node].load(Ordering::Acquire))
     }
 
+    /// See [`Promises::least_active`].
+    pub fn least_active(&self, sources: impl Iterator<Item = usize>) -> Timestamp {
+        lock(&self.state).promises.least_active(sources)
+    }
+
     /// The instance of a shard, if it runs here.
     pub fn endpoint(&self, shard: u32) -> Option<Arc<Endpoint>> {
         lock(&self.state).local.get(&shard).map(|(endpoint, _)| endpoint.clone())

@@ -88,6 +88,12 @@ impl Promises {
         watermarks
     }
 
+    /// The least watermark of these sources' splits, without those that are idle or have ended.
+    pub fn least_active(&self, sources: impl Iterator<Item = usize>) -> Timestamp {
+        let all = sources.flat_map(|node| self.table.iter().map(move |shard| shard[node].least_active));
+        all.min().unwrap_or(Timestamp::MAX)
+    }
+
     /// Whether the pipeline has finished in every shard.
     pub fn is_finished(&self) -> bool {
         self.done.iter().all(|done| *done)

@@ -27,6 +27,7 @@ const BATCH_EVENTS: u64 = 1 << 17;
 const CLOCK_EVERY: u64 = 64;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 const HELD_PAUSE: Duration = Duration::from_millis(100);
+const ALIGNMENT_PAUSE: Duration = Duration::from_millis(10);
 const MAX_CHECKPOINT_BYTES: usize = 2 << 20;
 
 /// The part of a split that moves to a thread for each batch.
@@ -41,6 +42,8 @@ struct Reading {
     clock: Arc<dyn WallClock>,
     interval: Duration,
     batch_bytes: usize,
+    /// A batch ends when the watermark has passed this.
+    ceiling: Timestamp,
 }
 
 pub(super) struct Split<'a> {
@@ -80,6 +83,7 @@ impl<'a> Split<'a> {
             clock: instance.pipeline.env.clock.clone(),
             interval: layout.commit_interval(),
             batch_bytes: BATCH_BYTES.min(window / 2),
+            ceiling: Timestamp::MAX,
         };
         let (reading, in_flight, delivered, committed_at) =
             (Some(reading), VecDeque::new(), progress.clone(), Instant::now());
@@ -96,6 +100,13 @@ impl<'a> Split<'a> {
             self.settle(|split| split.outgoing(|outgoing| outgoing.usage() < 1.0)).await?;
             self.wait_while_held().await?;
             let Some(mut reading) = self.reading.take() else { break };
+            reading.ceiling = self.ceiling();
+            // An idle split must still follow the others, and one that only waits here does not become idle.
+            if reading.out.watermark() > reading.ceiling && !self.outgoing(|outgoing| outgoing.is_idle) {
+                (self.reading, last_event, quiet_for) = (Some(reading), Instant::now(), None);
+                clock::sleep(ALIGNMENT_PAUSE).await;
+                continue;
+            }
             let before = (reading.progress.events_in, reading.progress.watermark);
             self.follow_others_if_idle(&mut reading.out, quiet_for);
             let (reading, batch) = instance.pipeline.pool.io(move || reading.read_batch()).await?;
@@ -165,6 +176,14 @@ impl<'a> Split<'a> {
             self.outgoing(|outgoing| outgoing.is_held = false);
         }
         Ok(())
+    }
+
+    /// The watermark above which it waits for the sources that it is aligned with.
+    fn ceiling(&self) -> Timestamp {
+        let alignments = &self.instance.pipeline.dataflow.alignments;
+        let Some((group, drift)) = alignments.get(&self.node) else { return Timestamp::MAX };
+        let sources = alignments.iter().filter(|(_, (other, _))| other == group).map(|(node, _)| *node);
+        self.instance.pipeline.hub.least_active(sources) + *drift
     }
 
     fn follow_others_if_idle(&self, out: &mut Output, quiet_for: Option<Duration>) {
@@ -243,6 +262,9 @@ impl Reading {
             self.out.begin_event(*next);
             read = reader.read(now, &mut self.out)?;
             *next += u64::from(read == Read::Event);
+            if self.out.watermark() > self.ceiling {
+                break;
+            }
         }
         if *next > first || read != Read::Pending {
             let checkpoint = reader.checkpoint()?;

@@ -66,6 +66,12 @@ pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, L
     for (at, columns) in key_columns {
         dataflow.set_json_keys(at, Arc::new(columns));
     }
+    for (node, place) in &builder.layout.places {
+        // A scan whose time the query does not use has no watermark, and would hold its group back for ever.
+        if let Op::Scan(Scan { table, watermark: Some(_), .. }) = &plan.nodes[*node].op {
+            dataflow.alignments.extend(table.alignment()?.map(|alignment| (place.start, alignment)));
+        }
+    }
     Ok((dataflow, builder.layout))
 }
 

@@ -143,6 +143,7 @@ pub fn check(table: &Table) -> Result<()> {
     crate::plan::zones::take_columns(&mut named);
     named.check_option_names(&known)?;
     table.duration(options::IDLE_TIMEOUT)?;
+    table.alignment()?;
     table.choice(options::EMIT_STRATEGY, &["on-event", "on-periodic"])?;
     connectors::check_metadata(
         table,

@@ -9,8 +9,13 @@ use std::time::Duration;
 pub(super) const IDLE_TIMEOUT: &str = "scan.watermark.idle-timeout";
 /// Accepted for Flink's sake: the watermark always advances after each row.
 pub(super) const EMIT_STRATEGY: &str = "scan.watermark.emit.strategy";
+const ALIGNMENT_GROUP: &str = "scan.watermark.alignment.group";
+const MAX_DRIFT: &str = "scan.watermark.alignment.max-drift";
+/// Accepted for Flink's sake: peers exchange watermarks all the time.
+const ALIGNMENT_INTERVAL: &str = "scan.watermark.alignment.update-interval";
 /// The options of every connector. A sink runs in every partition, whatever `sink.parallelism` says.
-pub(super) const COMMON: [&str; 4] = ["connector", IDLE_TIMEOUT, EMIT_STRATEGY, "sink.parallelism"];
+pub(super) const COMMON: [&str; 7] =
+    ["connector", IDLE_TIMEOUT, EMIT_STRATEGY, ALIGNMENT_GROUP, MAX_DRIFT, ALIGNMENT_INTERVAL, "sink.parallelism"];
 
 const HIDDEN: &str = "******";
 const SECRET_WORDS: [&str; 12] = [
@@ -37,6 +42,15 @@ impl Table {
         self.option(name).filter(|value| !value.is_empty()).ok_or_else(|| {
             self.invalid(format!("the option '{name}' is missing")).with_remedy(format!("add '{name}' = '...' to WITH"))
         })
+    }
+
+    /// The group of its watermark, and how far it may be ahead of that group's.
+    pub(crate) fn alignment(&self) -> Result<Option<(String, Duration)>> {
+        let (drift, _) = (self.duration(MAX_DRIFT)?, self.duration(ALIGNMENT_INTERVAL)?);
+        if self.option(ALIGNMENT_GROUP).is_some() {
+            self.required(MAX_DRIFT)?;
+        }
+        drift.map(|drift| Ok((self.required(ALIGNMENT_GROUP)?.to_owned(), drift))).transpose()
     }
 
     /// An option that `parse` reads. `expected` completes "it must be ...".

@@ -56,6 +56,9 @@ pub struct Dataflow {
     json_keys: BTreeMap<usize, Arc<dyn JsonKeys>>,
     pub(crate) schemas: Schemas,
     pub(super) mapper: Option<Mapper>,
+    /// By source: its group, and how far its watermark may be ahead of the group's.
+    #[doc(hidden)]
+    pub alignments: BTreeMap<usize, (String, std::time::Duration)>,
 }
 
 impl Dataflow {
@@ -78,7 +81,14 @@ impl Dataflow {
         if graph.nodes.len() != code.len() || !graph.nodes.iter().zip(&code).all(fits) {
             return Err(Error::new(ErrorKind::Invalid, "the code does not match the nodes of the graph"));
         }
-        Ok(Dataflow { graph, code, json_keys: BTreeMap::new(), schemas: Schemas::default(), mapper: None })
+        Ok(Dataflow {
+            graph,
+            code,
+            json_keys: BTreeMap::new(),
+            schemas: Schemas::default(),
+            mapper: None,
+            alignments: BTreeMap::new(),
+        })
     }
 
     /// Replaces the matching of savepoints by uid.

@@ -1,5 +1,6 @@
 //! SQL on running grids: jobs, the catalogue, queries over the grid, the command and the Postgres protocol.
 
+mod alignment;
 mod catalog;
 mod changes;
 mod command;

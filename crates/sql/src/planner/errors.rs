@@ -1,22 +1,11 @@
 //! Carries errors through DataFusion, and rewords its own.
 
+use crate::budget::Carried;
 use crate::data::SqlType;
 use crate::syntax::{invalid, refuse, unknown};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, SchemaError, Span};
 use keystead_stream::Error;
-use std::fmt;
-
-#[derive(Debug)]
-struct Carried(Error);
-
-impl fmt::Display for Carried {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl std::error::Error for Carried {}
 
 pub(crate) fn carry(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(Carried(error)))

@@ -7,7 +7,7 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
-use keystead_sql_exec::budget;
+use keystead_sql_expr::budget;
 use std::sync::Arc;
 
 /// For a copy of a condition that does not stay in the plan, and for those in the branches of a union.
@@ -16,7 +16,7 @@ const MAX_INSPECTED_BYTES: usize = 50_000 * weight::NODE_BYTES;
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
 /// Wraps the rules. With `may_leave_filters`, a filter stays above a projection that would multiply it.
-pub(crate) fn metered_rules(rules: Vec<Rule>, may_leave_filters: bool) -> Vec<Rule> {
+pub fn metered_rules(rules: Vec<Rule>, may_leave_filters: bool) -> Vec<Rule> {
     let metered = rules.into_iter().map(|rule| Arc::new(Metered { rule, may_leave_filters }) as Rule);
     [Arc::new(Checkpoint) as Rule].into_iter().chain(metered).collect()
 }

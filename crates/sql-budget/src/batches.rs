@@ -3,7 +3,7 @@
 use datafusion::arrow::array::{RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::common::{Result, exec_err};
-use keystead_sql_exec::budget::{self, Held, size};
+use keystead_sql_expr::budget::{self, Held, size};
 use parking_lot::Mutex;
 
 /// A batch should take at most this fraction of the budget.

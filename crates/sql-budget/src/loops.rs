@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
     ReversedUDWF, Signature, Volatility, WindowFunctionDefinition, WindowUDF, WindowUDFImpl, create_udf,
 };
 use datafusion::physical_expr::PhysicalExpr;
-use keystead_sql_exec::budget;
+use keystead_sql_expr::budget;
 use std::ops::Range;
 use std::sync::Arc;
 

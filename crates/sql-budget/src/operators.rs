@@ -17,7 +17,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
 use futures::StreamExt;
-use keystead_sql_exec::budget::{self, Held, size};
+use keystead_sql_expr::budget::{self, Held, size};
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;

@@ -1,12 +1,11 @@
 //! What a query is granted and charged before DataFusion optimises it.
 
 use super::weight::{self, NODE_BYTES};
-use crate::data::Value;
-use crate::planner::Parameter;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{self, Expr};
-use keystead_sql_exec::budget;
+use keystead_sql_expr::budget;
+use keystead_sql_expr::data::{SqlType, Value};
 use keystead_stream::Result;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -17,7 +16,7 @@ const TIME_PER_OPERATOR: Duration = Duration::from_millis(25);
 const TIME_PER_FURTHER_INPUT: Duration = Duration::from_millis(400);
 
 /// Grants a query its planning time, and charges for what is multiplied as soon as it is read.
-pub(crate) fn admit(text: &str, tree: &ast::Query, parameters: &[Parameter]) -> Result<()> {
+pub fn admit(text: &str, tree: &ast::Query, parameters: &[(Value, SqlType)]) -> Result<()> {
     budget::allow(TIME_PER_BYTE * text.len() as u32);
     let charged = ast::visit_expressions(tree, |expr| {
         let bytes = match expr {
@@ -42,7 +41,7 @@ pub(crate) fn admit(text: &str, tree: &ast::Query, parameters: &[Parameter]) -> 
 }
 
 /// Checks a plan as it was written, and grants the time for its joins and unions.
-pub(crate) fn admit_plan(plan: &LogicalPlan) -> datafusion::common::Result<()> {
+pub fn admit_plan(plan: &LogicalPlan) -> datafusion::common::Result<()> {
     weight::check_plan(plan)?;
     let granted = plan.apply_with_subqueries(|node| {
         let mut inputs = node.inputs().len();
@@ -57,6 +56,6 @@ pub(crate) fn admit_plan(plan: &LogicalPlan) -> datafusion::common::Result<()> {
 }
 
 /// Grants the planning time for further inputs.
-pub(crate) fn allow_inputs(count: usize) {
+pub fn allow_inputs(count: usize) {
     budget::allow(TIME_PER_FURTHER_INPUT * count as u32);
 }

@@ -5,8 +5,8 @@ use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::compute::{cast, concat};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
-use keystead_sql_exec::budget::size;
-use keystead_sql_exec::functions::pairwise;
+use keystead_sql_expr::budget::size;
+use keystead_sql_expr::functions::pairwise;
 
 /// For one row. A batch of such rows ends soon enough.
 const MAX_UNCHECKED_PAIRS: usize = 1 << 16;

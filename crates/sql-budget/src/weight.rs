@@ -5,7 +5,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion::Continue};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, LogicalPlan, Operator};
-use keystead_sql_exec::budget::{self, Held, size};
+use keystead_sql_expr::budget::{self, Held, size};
 use keystead_stream::{Error, ErrorKind};
 
 /// An operand or operator, with the copies that rules make while they work.
@@ -136,7 +136,7 @@ pub(super) fn check_plan(plan: &LogicalPlan) -> Result<()> {
 }
 
 /// As [`check_plan`], for DataFusion's own rules for subqueries, which copy those of `ALL` and `ANY`.
-pub(crate) fn check_quantifiers(plan: &LogicalPlan) -> Result<()> {
+pub fn check_quantifiers(plan: &LogicalPlan) -> Result<()> {
     hold_plan(plan, 1, QUANTIFIER_COPIES, &mut Held::default())
 }
 

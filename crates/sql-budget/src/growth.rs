@@ -8,7 +8,7 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
-use keystead_sql_exec::budget::size;
+use keystead_sql_expr::budget::size;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
 /// These search a constant without copying it for each row.

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Documentation, Expr, ExpressionPlacement, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, StructFieldMapping,
 };
-use keystead_sql_exec::budget::{self, Held, size};
+use keystead_sql_expr::budget::{self, Held, size};
 use std::sync::Arc;
 
 /// The optimizer hashes and compares each constant many times.
@@ -27,7 +27,7 @@ struct Metered {
 }
 
 /// Wraps one of DataFusion's functions.
-pub(crate) fn metered(function: &Arc<ScalarUDF>) -> Arc<ScalarUDF> {
+pub fn metered(function: &Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     // DataFusion recognises `get_field` by its type, and it makes nothing larger.
     if function.inner().is::<Metered>() || function.name() == "get_field" {
         return function.clone();
@@ -36,12 +36,12 @@ pub(crate) fn metered(function: &Arc<ScalarUDF>) -> Arc<ScalarUDF> {
 }
 
 /// Wraps a function of our own.
-pub(crate) fn metered_own(function: ScalarUDF) -> Arc<ScalarUDF> {
+pub fn metered_own(function: ScalarUDF) -> Arc<ScalarUDF> {
     Arc::new(Metered { function, is_own: true }.into())
 }
 
 /// The function without its wrapper, for a check of its type.
-pub(crate) fn unwrapped(function: &ScalarUDF) -> &ScalarUDF {
+pub fn unwrapped(function: &ScalarUDF) -> &ScalarUDF {
     function.inner().downcast_ref::<Metered>().map_or(function, |metered| &metered.function)
 }
 

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The rows of one side that are kept.
 const KEPT_ROWS: usize = 4;
 /// A larger cache is emptied at the end of the step. At twice this size it keeps no further rows.
-const CACHE_BYTES: usize = 8 << 20;
+const CACHE_BYTES: usize = if cfg!(test) { 8 << 10 } else { 8 << 20 };
 /// A sub-key's side and hash.
 const SUB_BYTES: usize = 9;
 

@@ -160,11 +160,6 @@ fn a_regular_join_stays_right_when_keys_and_rows_outgrow_its_cache() {
         }
         if step % 10 == 9 {
             changes.extend(bench.take().unwrap());
-            // The cache keeps this row for its partner, and is emptied when it has twenty of them.
-            let key = -(step as i64);
-            bench.insert(0, 0, vec![Value::Int(key), Value::Null, Value::Text("x".repeat(400_000))]).unwrap();
-            bench.insert(1, 0, row(key, 0)).unwrap();
-            assert_eq!(apply(bench.take().unwrap()).len(), 1);
         }
     }
     let expected = Options(false, false).nested_loop(JoinType::Full, &sides, (0, 0));

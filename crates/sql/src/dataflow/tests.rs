@@ -135,7 +135,7 @@ fn a_source_never_filters_or_routes_by_a_volatile_value() {
     harness.run_to_end().unwrap();
     assert_eq!(numbers(testing::take(&mut harness, &clocked).unwrap()), [(Insert, vec![7_001_000])]);
 
-    for query in ["SELECT COUNT(*), NOW() FROM t GROUP BY k", "SELECT seen FROM t"] {
+    for query in ["SELECT a.k FROM t a LEFT JOIN t b ON a.k < b.k * RAND()", "SELECT seen FROM t"] {
         let over_updates = plan(", seen AS NOW()", "+I,1,2; -U,1,2; +U,1,3", query);
         let error = over_updates.and_then(|plan| build(&plan, &Functions::new()).map(drop)).unwrap_err();
         assert!(error.cause().contains("rows that are updated"), "{error}");

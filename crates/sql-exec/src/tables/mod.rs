@@ -20,8 +20,7 @@ mod upserts;
 pub mod writers;
 
 #[doc(hidden)]
-pub use connectors::filesystem::commits_by_watermark;
-pub(crate) use connectors::filesystem::rolls_files;
+pub use connectors::filesystem::{commits_by_watermark, rolls_files};
 pub use connectors::keystead::MapFormat;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]

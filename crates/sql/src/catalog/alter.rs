@@ -3,7 +3,9 @@
 use super::{Catalog, Entry};
 use crate::functions::Functions;
 use crate::planner;
-use crate::syntax::{Change, Create, Definition, MAX_COLUMNS, Name, Place, TableSyntax, invalid, refuse, unknown};
+use crate::syntax::{
+    Change, ColumnKind, Create, Definition, MAX_COLUMNS, Name, Place, TableSyntax, invalid, refuse, unknown,
+};
 use crate::tables::managed;
 use keystead_stream::Result;
 
@@ -11,12 +13,15 @@ use keystead_stream::Result;
 const OF_COLUMNS: [&str; 3] = [managed::DEFAULT, managed::LENGTH, managed::ZONED];
 
 pub(crate) fn altered(name: &Name, changes: &[Change], catalog: &Catalog, functions: &Functions) -> Result<Entry> {
-    let is_managed = matches!(catalog.find(name)?, Entry::Table(it) if managed::is_managed(&it.table));
+    let (is_managed, is_map) = match catalog.find(name)? {
+        Entry::Table(it) => (managed::is_managed(&it.table), managed::is_map(&it.table)),
+        _ => (false, false),
+    };
     let mut table =
         planner::inherit(&TableSyntax { like: Some((name.clone(), Vec::new())), ..TableSyntax::default() }, catalog)?;
     let defined = changes
         .iter()
-        .try_for_each(|change| apply(&mut table, change.clone(), is_managed))
+        .try_for_each(|change| apply(&mut table, change.clone(), is_managed, is_map))
         .and_then(|()| planner::define(&Create::replacing(name, Definition::Table(table)), catalog, functions));
     // The positions in stored expressions are not those of this statement.
     defined.map_err(|error| error.at(name.location()))
@@ -45,8 +50,21 @@ fn remove(table: &mut TableSyntax, column: &Name) -> Result<usize> {
     Ok(at)
 }
 
-fn apply(table: &mut TableSyntax, change: Change, is_managed: bool) -> Result<()> {
+fn apply(table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool) -> Result<()> {
+    let is_stored = |column: &Name| {
+        position(table, column).is_ok_and(|at| matches!(table.columns[at].1, ColumnKind::Physical { .. }))
+    };
     match change {
+        Change::DropColumn(ref column, true) if position(table, column).is_err() => {}
+        // Rows keep their values by name, so a later change could bring them back in another column.
+        Change::DropColumn(ref column, _) | Change::RenameColumn(ref column, _) if is_managed && is_stored(column) => {
+            let cause = "a stored column cannot be changed in a table of the grid";
+            return Err(refuse(cause, "create a new table, and copy the rows"));
+        }
+        Change::RenameColumn(ref column, _) if is_map && is_stored(column) => {
+            let cause = format!("the map's entries would keep the name `{}`", column.text);
+            return Err(refuse(cause, "ADD a computed column with the new name, or declare the table again"));
+        }
         Change::Put { element, if_not_exists: true, .. }
             if element.columns.iter().any(|(name, _)| position(table, name).is_ok()) => {}
         Change::Put { mut element, place, is_new, .. } => {
@@ -55,7 +73,7 @@ fn apply(table: &mut TableSyntax, change: Change, is_managed: bool) -> Result<()
             }
             put(table, *element, place.as_ref(), is_new)?;
         }
-        Change::DropColumn(column) => drop(remove(table, &column)?),
+        Change::DropColumn(column, _) => drop(remove(table, &column)?),
         Change::DropKey => check_presence("primary key", !std::mem::take(&mut table.primary_key).is_empty(), false)?,
         Change::DropWatermark => check_presence("watermark", table.watermark.take().is_some(), false)?,
         Change::RenameColumn(old, new) => {

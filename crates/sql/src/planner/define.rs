@@ -187,6 +187,7 @@ pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSynta
             continue;
         }
         let (feature, has_own) = match key.as_str() {
+            tables::DISTRIBUTION => (Feature::Distribution, own.options.iter().any(|(own, _)| own.text == *key)),
             PARTITION_KEYS => (Feature::Partitions, !own.partition_keys.is_empty()),
             _ => (Feature::Options, own.options.iter().any(|(own, _)| own.text == *key)),
         };

@@ -5,7 +5,7 @@ use super::objects::Objects;
 use super::restore::Savepoint;
 use super::state::{SAVEPOINT_DIRECTORY, WAIT};
 use super::tables::followed_tables;
-use super::{Error, Outcome, Resource, Result, Role, Rows, Session};
+use super::{Error, Job, Outcome, Resource, Result, Role, Rows, Session};
 use crate::dataflow::decode_change;
 use crate::plan::{Op, Plan};
 use crate::planner::Parameter;
@@ -120,7 +120,7 @@ impl Session {
         let (plan, savepoint) =
             self.plan_inserts(statement, &self.with_streams(statement, objects).await?, parameters).await?;
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
-        warnings.extend(self.upgrade_warnings(&plan.nodes));
+        warnings.extend(self.plan_warnings(&plan.nodes));
         warnings.extend(super::tables::job_warnings(&plan, savepoint.as_ref()));
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
@@ -174,11 +174,11 @@ impl Session {
     }
 
     /// Checks that a job may be administered, and then that it exists.
-    async fn check_job(&self, name: &str) -> Result<()> {
+    async fn check_job(&self, name: &str) -> Result<Job> {
         self.shared.host.check(Role::Admin, &Resource::Pipeline(name.to_owned()))?;
-        let jobs = self.shared.host.jobs().await?;
-        if jobs.iter().any(|job| job.name == name) {
-            return Ok(());
+        let mut jobs = self.shared.host.jobs().await?;
+        if let Some(at) = jobs.iter().position(|job| job.name == name) {
+            return Ok(jobs.swap_remove(at));
         }
         let remedy = match keystead_util::nearest(name, jobs.iter().map(|job| job.name.as_str())) {
             Some(nearest) => format!("did you mean '{nearest}'?"),
@@ -187,15 +187,30 @@ impl Session {
         Err(Error::invalid(format!("there is no job {name:?}"), remedy))
     }
 
+    /// Warnings about the files that stopping a job leaves open.
+    fn open_files(&self, job: &Job, remedy: &str) -> Vec<String> {
+        let plan = self.shared.host.plan_of_job(&job.name).filter(|_| job.state != "finished");
+        let warning = |node: &crate::plan::Node| match &node.op {
+            Op::Insert(table) if keystead_sql_exec::tables::rolls_files(table) => {
+                Some(format!("the last rows of {} may be in hidden folders .open-*; {remedy}", table.name))
+            }
+            _ => None,
+        };
+        plan.iter().flat_map(|plan| &plan.nodes).filter_map(warning).collect()
+    }
+
     pub(super) async fn stop(&self, job: &str) -> Result<Outcome> {
-        self.check_job(job).await?;
-        self.shared.host.cancel(job).await.map(|()| Outcome::done("STOP JOB"))
+        let warnings =
+            self.open_files(&self.check_job(job).await?, "move their files up, under unique names, to publish them");
+        self.shared.host.cancel(job).await.map(|()| Outcome { warnings, ..Outcome::done("STOP JOB") })
     }
 
     pub(super) async fn savepoint(&self, job: &str, directory: Option<&str>, stop: bool) -> Result<Outcome> {
-        self.check_job(job).await?;
+        let found = self.check_job(job).await?;
+        let warnings = if stop { self.open_files(&found, "the job that continues publishes them") } else { Vec::new() };
         let directory = directory.or(self.state.get(SAVEPOINT_DIRECTORY));
         let path = self.shared.host.savepoint(job, directory, stop).await?;
-        Ok(Outcome::text(if stop { "STOP JOB" } else { "CREATE SAVEPOINT" }, [SAVEPOINT_COLUMN], [[path]]))
+        let tag = if stop { "STOP JOB" } else { "CREATE SAVEPOINT" };
+        Ok(Outcome { warnings, ..Outcome::text(tag, [SAVEPOINT_COLUMN], [[path]]) })
     }
 }

@@ -12,7 +12,7 @@ use crate::data::{Column, SqlType};
 use crate::plan::{Node, Op, Plan};
 use crate::planner::{self, Parameter, Settings};
 use crate::syntax::{Grid, GridStatement, Query, Statement};
-use crate::tables::upgrades;
+use crate::tables::{changelog, upgrades};
 use keystead_sql_direct::plan::Direct;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Session {
                 let objects = self.objects().await?;
                 if is_streaming(query, &objects.catalog)? {
                     let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
-                    let warnings = self.upgrade_warnings(&plan.nodes);
+                    let warnings = self.plan_warnings(&plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
                 }
                 // `FOR UPDATE` takes no lock, but has the rows checked at the commit.
@@ -233,11 +233,12 @@ impl Session {
         host.permit(plan, |table| objects.is_stored(table))
     }
 
-    /// What a job does as 0.1.1 does, because a member has not been upgraded.
-    pub(super) fn upgrade_warnings(&self, nodes: &[Node]) -> Vec<String> {
+    /// What a job does as 0.1.1 does, because a member has not been upgraded, and where its retractions may not match.
+    pub(super) fn plan_warnings(&self, nodes: &[Node]) -> Vec<String> {
         let shortcomings = upgrades::shortcomings(nodes).into_iter().filter(|_| self.shared.host.has_older_peers());
         shortcomings
             .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
+            .chain(nodes.iter().filter_map(|node| changelog::warning(&node.op)))
             .collect()
     }
 

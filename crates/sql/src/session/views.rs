@@ -187,7 +187,7 @@ impl Session {
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
         warnings.extend(clock_warnings(&plan)?.into_iter().chain(lost_indexes));
         // No other insert writes the view's map.
-        warnings.extend(self.upgrade_warnings(&plan.nodes[..plan.nodes.len() - 1]));
+        warnings.extend(self.plan_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
         if let Some(before) = before.filter(|_| savepoint.is_none()) {
             warnings.extend(self.expiry_warnings(&plan, objects)?);

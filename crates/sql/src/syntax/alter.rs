@@ -22,7 +22,8 @@ pub(crate) enum Change {
         is_new: bool,
         if_not_exists: bool,
     },
-    DropColumn(Name),
+    /// With whether it may be missing.
+    DropColumn(Name, bool),
     DropKey,
     DropWatermark,
     RenameColumn(Name, Name),
@@ -58,6 +59,9 @@ pub(super) fn parse(cursor: &mut Cursor<'_>, kind: ObjectKind) -> Result<Stateme
 }
 
 fn changes(cursor: &mut Cursor<'_>) -> Result<Vec<Change>> {
+    if cursor.sees("ALTER") {
+        return Err(cursor.unsupported("ALTER COLUMN", "use MODIFY with the column's whole definition"));
+    }
     let verb = cursor.choose(&["ADD", "MODIFY", "DROP", "RENAME", "SET", "RESET"])?;
     let after_condition = cursor.rest.iter().position(|next| !next.is_any(&["IF", "NOT", "EXISTS"])).unwrap_or(0);
     if matches!(&cursor.rest[after_condition..], [word, open, ..] if word.is("PARTITION") && open.token == Token::LParen)
@@ -70,13 +74,14 @@ fn changes(cursor: &mut Cursor<'_>) -> Result<Vec<Change>> {
         "SET" => return Ok(cursor.options()?.into_iter().map(|(key, value)| Change::Set(key, value)).collect()),
         "RESET" => return cursor.list(|cursor| cursor.string().map(Change::Reset)),
         "RENAME" => Change::RenameColumn(column(cursor)?, cursor.expect("TO").and_then(|()| cursor.name())?),
-        "DROP" if is_list => return cursor.list(|cursor| cursor.name().map(Change::DropColumn)),
+        "DROP" if is_list => return cursor.list(|cursor| cursor.name().map(|name| Change::DropColumn(name, false))),
         "DROP" if cursor.eat("PRIMARY KEY") => Change::DropKey,
         // The primary key is a table's only constraint.
         "DROP" if cursor.eat("CONSTRAINT") => cursor.name().map(|_| Change::DropKey)?,
         "DROP" if cursor.eat("WATERMARK") => Change::DropWatermark,
         "DROP" if cursor.eat("DISTRIBUTION") => Change::Reset(DISTRIBUTION.to_owned()),
-        "DROP" => Change::DropColumn(column(cursor)?),
+        "DROP" if cursor.eat("COLUMN IF EXISTS") || cursor.eat("IF EXISTS") => Change::DropColumn(cursor.name()?, true),
+        "DROP" => Change::DropColumn(column(cursor)?, false),
         _ if cursor.sees("DISTRIBUTION BY") || cursor.sees("DISTRIBUTION INTO") => {
             table::distribution(cursor).map(|(key, value)| Change::Set(key, value))?
         }

@@ -100,7 +100,7 @@ fn statement(cursor: &mut Cursor<'_>) -> Result<Statement> {
             Ok(Statement::StopJob { job, with_savepoint, with_drain: cursor.eat("WITH DRAIN") })
         }
         _ => {
-            let _ = cursor.rest.len() > 1 && cursor.eat("EXTENDED");
+            let _ = cursor.rest.get(1).is_some_and(|it| it.token != Token::Period) && cursor.eat("EXTENDED");
             Ok(Statement::Describe(cursor.object_name()?))
         }
     }

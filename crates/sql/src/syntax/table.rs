@@ -73,6 +73,7 @@ pub(crate) enum Inherit {
 pub(crate) enum Feature {
     All,
     Constraints,
+    Distribution,
     Partitions,
     Generated,
     Metadata,
@@ -260,10 +261,12 @@ fn like_options(cursor: &mut Cursor<'_>) -> Result<Vec<(Inherit, Feature)>> {
             "EXCLUDING" => Inherit::Excluding,
             _ => Inherit::Overwriting,
         };
-        let features = ["ALL", "CONSTRAINTS", "PARTITIONS", "GENERATED", "METADATA", "OPTIONS", "WATERMARKS"];
+        let features =
+            ["ALL", "CONSTRAINTS", "DISTRIBUTION", "PARTITIONS", "GENERATED", "METADATA", "OPTIONS", "WATERMARKS"];
         let feature = match cursor.choose(&features)? {
             "ALL" => Feature::All,
             "CONSTRAINTS" => Feature::Constraints,
+            "DISTRIBUTION" => Feature::Distribution,
             "PARTITIONS" => Feature::Partitions,
             "GENERATED" => Feature::Generated,
             "METADATA" => Feature::Metadata,

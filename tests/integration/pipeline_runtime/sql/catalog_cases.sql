@@ -1,4 +1,4 @@
--- Each paragraph is a script. After `=>` comes its last result as JSON, or a part of its error.
+-- Each paragraph is a script. After `=>` comes its last result as JSON, or a part of its error or warning.
 CREATE DATABASE shop COMMENT 'c' WITH ('a' = '1'); CREATE DATABASE IF NOT EXISTS default_catalog.shop;
 CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 10); SELECT * FROM t WHERE id = 1; USE shop;
 CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 20); SELECT * FROM t WHERE id = 1
@@ -98,3 +98,51 @@ SELECT MIN(d), SUM(n), SUM(h) FROM p
 
 INSERT INTO t PARTITION (n = 1) VALUES (5, 5)
 -- => there is no partition column `n`
+
+ALTER TABLE t DROP n, ADD n INT
+-- => a stored column cannot be changed
+
+CREATE TABLE two (x INT, y INT); ALTER TABLE two RENAME x TO z, RENAME y TO x, RENAME z TO y
+-- => a stored column cannot be changed
+
+ALTER TABLE renamed ADD v INT; ALTER TABLE renamed RENAME v TO w
+-- => would keep the name `v`
+
+ALTER TABLE t ALTER COLUMN n TYPE BIGINT
+-- => use MODIFY
+
+ALTER TABLE g ADD more AS id + 10; CREATE MATERIALIZED VIEW whole AS SELECT * FROM g;
+ALTER TABLE g MODIFY (more AS id + 10 FIRST, id INT AFTER ts)
+-- => the view whole would change
+
+ALTER TABLE t ADD d AS n * 2; CREATE VIEW doubled AS SELECT d FROM t;
+CREATE MATERIALIZED VIEW total AS SELECT SUM(d) AS s FROM doubled; ALTER TABLE t DROP COLUMN IF EXISTS e, MODIFY d AS n * 3
+-- => warning: the materialized view total keeps the earlier definition of t
+
+ALTER TABLE renamed RENAME TO again
+-- => warning: the view shown still needs the name renamed
+
+REPLACE TABLE out WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/a', 'format' = 'csv') AS SELECT 1 AS a, 2 AS b
+-- => warning: the earlier rows of out were not deleted
+
+CREATE TABLE changes (id INT, ts TIMESTAMP(3) METADATA FROM 'event-timestamp')
+WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/a', 'format' = 'canal-json', 'canal-json.ignore-parse-errors' = 'true');
+SELECT * FROM changes
+-- => warning: updates and deletes in changes have their own `ts`
+
+SET 'pipeline.name' = 'first'; CREATE TABLE rolled
+WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/r', 'format' = 'csv', 'auto-compaction' = 'true') AS SELECT k FROM a;
+STOP JOB 'first'
+-- => warning: the last rows of rolled may be in hidden folders .open-*; move
+
+SET 'pipeline.name' = 'second'; SET 'execution.checkpointing.savepoint-dir' = 'DIRECTORY/s';
+INSERT INTO rolled SELECT k FROM a; STOP JOB 'second' WITH SAVEPOINT
+-- => warning: the last rows of rolled may be in hidden folders .open-*; the job that continues
+
+CREATE TABLE buckets (n INT) DISTRIBUTED INTO 2 BUCKETS WITH ('connector' = 'blackhole');
+CREATE TABLE plain LIKE buckets (EXCLUDING DISTRIBUTION); SHOW CREATE TABLE plain
+-- => 'blackhole'\n)
+
+CREATE DATABASE extended; CREATE TABLE extended.e (k INT PRIMARY KEY, n INT); CREATE INDEX ON extended.e (n);
+DROP INDEX e_n_idx; DESCRIBE extended.e
+-- => ["n","INT"

@@ -171,8 +171,14 @@ async fn check_cases(cases: &str) {
     let ((grid, client), mut wrong) = (one_peer(|builder| builder).await, Vec::new());
     for case in cases.trim().split("\n\n") {
         let (script, expected) = case.split_once("\n-- => ").expect("a result");
-        let rows = async { client.sql(script).await?.collect::<Vec<Value>>().await };
-        let found = rows.await.map_or_else(|error| error.to_string(), |rows| json!(rows).to_string());
+        let answer = async {
+            let result = client.sql(script).await?;
+            if expected.starts_with("warning: ") {
+                return Ok(format!("warning: {}", result.warnings().join("\n")));
+            }
+            result.collect::<Vec<Value>>().await.map(|rows| json!(rows).to_string())
+        };
+        let found = answer.await.unwrap_or_else(|error| error.to_string());
         wrong.extend((!found.contains(expected)).then(|| format!("{case}\n{found}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));

@@ -37,6 +37,18 @@ pub(super) fn is_binlog(table: &Table) -> bool {
     matches!(table.value_format(), binlog::CANAL | binlog::MAXWELL)
 }
 
+/// A warning for a scan whose retractions differ from their rows, because each has the metadata of its own event.
+#[doc(hidden)]
+pub fn warning(op: &Op) -> Option<String> {
+    let Op::Scan(Scan { table, read, .. }) = op else { return None };
+    let varies = |key: &str| table.is_of_format(key) && (key.ends_with("timestamp") || key.ends_with("properties"));
+    let at = read.iter().find(|at| table.primary_key.is_empty() && table.metadata_key(**at).is_some_and(varies))?;
+    let (name, column) = (&table.name, &table.columns[*at].name);
+    Some(format!(
+        "updates and deletes in {name} have their own `{column}`, so old rows may stay in the result; declare a PRIMARY KEY"
+    ))
+}
+
 /// Marks a scan, and appends the columns that its `Normalize` needs to those that it reads.
 pub fn mark(scan: &mut Scan) {
     let Scan { table, read, .. } = scan;

@@ -10,7 +10,10 @@ use crate::data::Value;
 use crate::tables::options::printable;
 use crate::tables::{Table, changelog};
 use keystead_stream::engine::Kind;
-use keystead_stream::{Error, Result};
+use keystead_stream::{Error, ErrorKind, Result};
+
+/// Each row of an event gets a copy of its metadata.
+const MAX_METADATA_MIB: usize = 16;
 
 pub(super) const OPTIONS: [&str; 5] = [
     "schema-include",
@@ -87,9 +90,15 @@ impl Decoder {
         if (*is_normalized || self.envelope.binlog.is_some()) && is_tombstone(event) {
             return Ok(());
         }
-        let metadata = self.envelope.metadata.values(&text, event, out)?;
-        let rest: Rest<'_> =
-            &mut |out| rest(out).map(|()| metadata.iter().for_each(|(slot, value)| out.set(*slot, value.clone())));
+        let ((metadata, bytes), mut copied) = (self.envelope.metadata.values(&text, event, out)?, 0);
+        let rest: Rest<'_> = &mut |out| {
+            copied += bytes;
+            if copied > MAX_METADATA_MIB << 20 {
+                let cause = format!("the rows of the change event have more than {MAX_METADATA_MIB} MiB of metadata");
+                return Err(Error::new(ErrorKind::TooLarge, cause).with_remedy("read fewer metadata columns"));
+            }
+            rest(out).map(|()| metadata.iter().for_each(|(slot, value)| out.set(*slot, value.clone())))
+        };
         if let Some(binlog) = &self.envelope.binlog {
             return binlog.decode(self, event, out, rest);
         }

@@ -98,15 +98,17 @@ impl Declared {
         Declared((0..table.columns.len()).filter_map(declared).collect())
     }
 
-    /// The values of those that are read, by their index in the batch. `message` may wrap `event` with its schema.
-    pub(super) fn values(&self, message: &str, event: &str, out: &Columns) -> Result<Vec<(usize, Value)>> {
-        let mut values = Vec::new();
+    /// The values of those that are read, by their index in the batch, and the size of their text. `message` may wrap
+    /// `event` with its schema.
+    pub(super) fn values(&self, message: &str, event: &str, out: &Columns) -> Result<(Vec<(usize, Value)>, usize)> {
+        let (mut values, mut bytes) = (Vec::new(), 0);
         for (name, (_, path, form)) in &self.0 {
             let Some(slot) = out.builders.iter().position(|builder| builder.column.name == *name) else { continue };
             let mut member = if *path == ["schema"] { message } else { event };
             for step in *path {
                 member = if member == "null" { member } else { parts(member, [*step])?[0].unwrap_or("null") };
             }
+            bytes += member.len();
             let millis = member
                 .parse::<i64>()
                 .ok()
@@ -115,6 +117,6 @@ impl Declared {
             let value = json::read_json(millis.as_deref().unwrap_or(member).as_bytes(), &out.builders[slot].column.ty);
             values.push((slot, value.map_err(|error| in_column(error, name))?));
         }
-        Ok(values)
+        Ok((values, bytes))
     }
 }

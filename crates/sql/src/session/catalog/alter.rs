@@ -4,7 +4,7 @@ use crate::catalog::{Entry, alter};
 use crate::session::objects::{Stored, keyword};
 use crate::session::tables::check_altered;
 use crate::session::{Error, Objects, Outcome, Result, Session};
-use crate::syntax::{Alteration, Create, Definition, Name, ObjectKind};
+use crate::syntax::{Alteration, Change, Create, Definition, Name, ObjectKind};
 use crate::tables::managed;
 
 impl Session {
@@ -30,7 +30,12 @@ impl Session {
                 let verb = if present == ObjectKind::MaterializedView { "CREATE OR REPLACE" } else { "ALTER" };
                 return refused(format!("{key} is a {present}"), format!("use {verb} {}", keyword(present)));
             }
-            Alteration::Rename(new) => return self.rename(name, new, old, &objects).await.map(|()| done),
+            Alteration::Rename(new) => {
+                let readers = objects.readers_of(key)?.into_iter();
+                done.warnings
+                    .extend(readers.map(|(view, kind)| format!("the {kind} {view} still needs the name {key}")));
+                return self.rename(name, new, old, &objects).await.map(|()| done);
+            }
             Alteration::Query(query) => {
                 let definition = Definition::View { columns: Vec::new(), query: query.clone() };
                 self.define(&Create::replacing(name, definition), &objects).await?
@@ -43,6 +48,13 @@ impl Session {
         self.check_views_fit(key, &entry, None, &objects).await?;
         let mut stored = Stored::new(entry, None).created_at(old.created_ms);
         done.warnings = objects.keep_indexes(key, &mut stored)?;
+        let adds = |change: &Change| matches!(change, Change::Put { is_new: true, .. });
+        if !matches!(alteration, Alteration::Table(changes) if changes.iter().all(adds)) {
+            let stale = objects.readers_of(key)?.into_iter().filter(|(_, kind)| *kind == ObjectKind::MaterializedView);
+            done.warnings.extend(stale.map(|(view, kind)| {
+                format!("the {kind} {view} keeps the earlier definition of {key} until it is replaced")
+            }));
+        }
         self.shared.host.replace_object(key, objects.definition(key), Some(&stored.encode()?)).await.map(|()| done)
     }
 

@@ -85,7 +85,8 @@ impl Session {
             false => self.execute_inner(&Statement::Insert(vec![insert])).await,
         };
         match inserted {
-            Ok(Outcome { job, warnings, .. }) => {
+            Ok(Outcome { job, mut warnings, .. }) => {
+                warnings.extend(before.definition(key).map(|_| format!("the earlier rows of {key} were not deleted")));
                 Ok(Outcome { job, warnings: [created.warnings, warnings].concat(), ..created })
             }
             Err(error) => {

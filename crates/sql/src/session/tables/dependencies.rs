@@ -39,6 +39,14 @@ impl Objects {
         Ok(edges)
     }
 
+    /// The views that read an object, directly or through others.
+    pub(in crate::session) fn readers_of(&self, name: &str) -> Result<Vec<(String, ObjectKind)>> {
+        let mut readers = Vec::new();
+        add_with_readers(name, ObjectKind::Table, &mut self.edges_of(|_| true)?, &mut readers);
+        readers.retain(|(view, _)| view != name);
+        Ok(readers)
+    }
+
     /// Whether it is a managed table, or a view that follows the grid. Only dependencies that involve one guard a
     /// `DROP`, because 0.1.1 accepts all others.
     pub(in crate::session) fn is_guarded(&self, name: &str) -> bool {
@@ -86,8 +94,8 @@ impl Session {
         Ok(followers)
     }
 
-    /// Refuses an object's new definition if that would change the columns of a plain view. `result` is the map of a
-    /// materialized view.
+    /// Refuses an object's new definition if that would change the columns of a view whose query is planned again when
+    /// it is read. `result` is the map of a materialized view.
     pub(in crate::session) async fn check_views_fit(
         &self,
         name: &str,
@@ -99,12 +107,19 @@ impl Session {
         changed.catalog.entries.insert(name.to_owned(), entry.clone());
         changed.results.extend(result.map(|table| (name.to_owned(), table.clone())));
         for Edge { view, .. } in objects.edges_of(|_| true)?.into_iter().filter(|edge| edge.reads == name) {
-            let Some(Entry::View(definition)) = objects.catalog.entries.get(&view) else { continue };
+            let (definition, remedy) = match objects.catalog.entries.get(&view) {
+                Some(Entry::View(it)) => (it, "drop it, or name its columns with CREATE OR REPLACE VIEW first"),
+                // A streaming query computes it again, and names its columns by their positions.
+                Some(Entry::MaterializedView(it)) if result.is_none() && !objects.following.contains_key(&view) => {
+                    (it, "drop it, or name its columns with CREATE OR REPLACE MATERIALIZED VIEW first")
+                }
+                _ => continue,
+            };
             let query = Query::parse(&definition.query)?;
             let before = self.columns_over(&query, objects).await;
             if before.is_some() && before != self.columns_over(&query, &changed).await {
                 let cause = format!("the view {view} would change with the columns of {name}");
-                return Err(Error::invalid(cause, "drop it, or name its columns with CREATE OR REPLACE VIEW first"));
+                return Err(Error::invalid(cause, remedy));
             }
         }
         Ok(())

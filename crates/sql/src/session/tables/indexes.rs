@@ -80,7 +80,7 @@ impl Session {
         let mut free = (0..).map(|number: u32| {
             format!(
                 "{}_{}_idx{}",
-                table.text,
+                objects.split(&table.text).1,
                 columns.join("_"),
                 if number > 0 { number.to_string() } else { String::new() }
             )

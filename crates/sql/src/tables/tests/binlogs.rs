@@ -52,3 +52,11 @@ fn envelopes_have_metadata() {
         assert_eq!(read(&columns, format, events).unwrap(), ["d|1|1970-01-01 00:00:02.000"]);
     }
 }
+
+#[test]
+fn the_copies_of_an_events_metadata_are_limited() {
+    let event =
+        format!(r#"{{"type":"INSERT","database":"{}","data":[{}]}}"#, "x".repeat(30_000), ["{}"; 600].join(","));
+    let error = read("id INT, d STRING METADATA FROM 'database'", "'canal-json'", &event).unwrap_err();
+    assert!(error.cause().contains("MiB of metadata"), "{error}");
+}

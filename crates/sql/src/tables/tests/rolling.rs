@@ -109,3 +109,13 @@ fn a_changed_job_closes_the_files_of_its_savepoint() {
     files.sort();
     assert_eq!(files, ["0!", "0:0", "0:1,3", "0:n,5,0,7,8"]);
 }
+
+#[test]
+fn a_file_gathers_parts_for_at_most_an_hour() {
+    let options = "'format' = 'csv', 'sink.shuffle-by-partition.enable' = 'true',
+        'sink.rolling-policy.rollover-interval' = '7 d'";
+    let dir = tempdir().unwrap();
+    let job = &mut start(&insert(&dir, options, "0"), Setup::restoring()).unwrap();
+    assert_eq!(step(job, &dir, 1, 3_599), "");
+    assert_eq!(step(job, &dir, 1, 1), "0:0,1");
+}

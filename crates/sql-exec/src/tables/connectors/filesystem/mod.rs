@@ -12,7 +12,7 @@ mod sink;
 mod text;
 
 pub use commit::commits_by_watermark;
-pub(crate) use rolling::rolls_files;
+pub use rolling::rolls_files;
 
 use super::{Access, Connector, Metadata, names};
 use crate::data::{Column, SqlType, Value};

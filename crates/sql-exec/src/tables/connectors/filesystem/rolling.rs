@@ -20,10 +20,14 @@ const CHECK: &str = "sink.rolling-policy.check-interval";
 const SIZE: &str = "sink.rolling-policy.file-size";
 const COMPACTION: &str = "auto-compaction";
 const COMPACTED_SIZE: &str = "compaction.file-size";
-pub(super) const OPTIONS: [&str; 6] = [ROLLOVER, INACTIVITY, CHECK, SIZE, COMPACTION, COMPACTED_SIZE];
+/// Asks for one writer for each directory, which this stage gives.
+const SHUFFLE: &str = "sink.shuffle-by-partition.enable";
+pub(super) const OPTIONS: [&str; 7] = [ROLLOVER, INACTIVITY, CHECK, SIZE, COMPACTION, COMPACTED_SIZE, SHUFFLE];
 
 const USUAL_ROLLOVER: Duration = Duration::from_secs(5);
 const COMPACTED_ROLLOVER: Duration = Duration::from_secs(60);
+/// Limits the number of parts that closing a file reads.
+const MAX_ROLLOVER: Duration = Duration::from_secs(3_600);
 /// How long rows gather for one part, which also delays closes and commits.
 const PART_LINGER: Duration = Duration::from_secs(1);
 /// A file is put together in memory.
@@ -33,7 +37,7 @@ const CLOSE: &[u8] = b"f";
 const COMMIT: &[u8] = b"c";
 
 /// Whether an insert into this table has this stage.
-pub(crate) fn rolls_files(table: &Table) -> bool {
+pub fn rolls_files(table: &Table) -> bool {
     matches!(front(table), Ok((Some(_), _)))
 }
 
@@ -44,12 +48,12 @@ pub(super) fn front(table: &Table) -> Result<(Option<Front>, Duration)> {
     let rollover = table.duration(ROLLOVER)?.unwrap_or(if compacts { COMPACTED_ROLLOVER } else { USUAL_ROLLOVER });
     let (size, inactivity) =
         (table.size(COMPACTED_SIZE)?.filter(|_| compacts).or(table.size(SIZE)?), table.duration(INACTIVITY)?);
-    if !compacts && commit.is_none() && size.is_none() && inactivity.is_none() {
+    if table.flag(SHUFFLE)? != Some(true) && !compacts && commit.is_none() && size.is_none() && inactivity.is_none() {
         return Ok((None, rollover));
     }
     let policy = Arc::new(Policy {
         bytes: size.unwrap_or(MAX_FILE_BYTES).min(MAX_FILE_BYTES),
-        rollover_ms: rollover.as_millis() as i64,
+        rollover_ms: rollover.min(MAX_ROLLOVER).as_millis() as i64,
         inactivity_ms: inactivity.unwrap_or(rollover).as_millis() as i64,
         commit,
     });

@@ -3,8 +3,11 @@
 //! A plan has them only if no such peer is a member. Its format then keeps one that comes back from running it.
 
 use super::{Table, writers};
+use crate::aggregates::{LATER, SORTED};
 use crate::data::SqlType;
-use crate::plan::{EXTENDED_FORMAT, FORMAT, Node, Op};
+use crate::expr::Expr;
+use crate::functions::Functions;
+use crate::plan::{Aggregate, EXTENDED_FORMAT, FORMAT, Group, Node, Op, Over, Reference, WindowGroup};
 
 /// The option that lets a table which ignores errors read JSON arrays, and its value. Without it the table skips them,
 /// as 0.1.1 does. Reading them changes the numbers of events, by which a replay drops duplicates.
@@ -42,6 +45,47 @@ pub fn new_query_form(nodes: &[Node]) -> Option<&'static str> {
         _ if node.columns.iter().any(|column| matches!(column.ty, SqlType::Multiset(_))) => Some("the type MULTISET"),
         _ => None,
     })
+}
+
+/// What would keep a peer of 0.1.1 from running these nodes. Functions need no new format, since it rejects them itself.
+pub fn lacking(nodes: &[Node], functions: &Functions) -> Option<String> {
+    let is_new = |name: &&str| name.starts_with(SORTED) || LATER.contains(name) && !functions.is_users(name);
+    let function = nodes.iter().find_map(|node| {
+        let aggregate = aggregates(&node.op).into_iter().map(|call| call.function.as_str()).find(is_new);
+        aggregate.or_else(|| expressions(&node.op).into_iter().find_map(|expr| functions.new_call(expr)))
+    });
+    let words = |name: &str| match name {
+        "sort key" => "ORDER BY in an aggregate".to_owned(),
+        "only row" => "this subquery as a value".to_owned(),
+        "periods overlap" => "OVERLAPS".to_owned(),
+        _ => format!("this use of {}", name.to_uppercase()),
+    };
+    new_query_form(nodes).map(str::to_owned).or_else(|| function.map(words))
+}
+
+fn aggregates(op: &Op) -> Vec<&Aggregate> {
+    match op {
+        Op::Group(Group { aggregates, .. })
+        | Op::WindowGroup(WindowGroup { aggregates, .. })
+        | Op::Over(Over { aggregates, .. }) => aggregates.iter().collect(),
+        Op::Match(spec) => Vec::from_iter(spec.references.iter().filter_map(|(reference, _)| match reference {
+            Reference::Aggregate(_, call) => Some(call),
+            _ => None,
+        })),
+        _ => Vec::new(),
+    }
+}
+
+fn expressions(op: &Op) -> Vec<&Expr> {
+    match op {
+        Op::Scan(scan) => scan.projection.iter().chain(scan.watermark.iter().map(|(_, value)| value)).collect(),
+        Op::Values(rows) => rows.iter().flatten().collect(),
+        Op::Calc { filter, projection } => projection.iter().chain(filter).collect(),
+        Op::Join(join) => join.condition.iter().collect(),
+        Op::LookupJoin(join) => join.condition.iter().collect(),
+        Op::Match(spec) => spec.pattern.iter().filter_map(|it| it.define.as_ref()).chain(&spec.measures).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// The oldest format whose peers give these nodes their meaning.

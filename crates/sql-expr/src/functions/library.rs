@@ -2,9 +2,11 @@
 
 use super::site::{Bound, Site};
 use super::{
-    arithmetic, clock, collections, encodings, json, json_path, logic, math, patterns, printf, strings, temporal,
-    time_text,
+    Functions, arithmetic, clock, collections, encodings, java_regex, json, json_path, logic, math, patterns, printf,
+    strings, temporal, time_text, yields, zones,
 };
+use crate::data::Value;
+use crate::expr::Expr;
 use keystead_stream::Result;
 
 /// Checks a call's arguments and chooses its code. It runs once for each call in a query, not for each row.
@@ -46,7 +48,7 @@ static LIBRARY: &[&[Builtin]] = &[
     temporal::FUNCTIONS,
     time_text::FUNCTIONS,
     clock::FUNCTIONS,
-    super::zones::FUNCTIONS,
+    zones::FUNCTIONS,
     collections::FUNCTIONS,
     json::FUNCTIONS,
     json_path::query::FUNCTIONS,
@@ -66,5 +68,36 @@ mod tests {
         let mut seen = BTreeSet::new();
         let repeated: Vec<_> = super::all().flat_map(|each| each.names).filter(|name| !seen.insert(**name)).collect();
         assert!(repeated.is_empty(), "{repeated:?}");
+    }
+}
+
+impl Functions {
+    /// A call within the expression that peers of 0.1.1 cannot evaluate, as far as its constants tell.
+    #[doc(hidden)]
+    pub fn new_call<'a>(&self, expr: &'a Expr) -> Option<&'a str> {
+        let Expr::Call(name, arguments, _) = expr else { return None };
+        if is_new(name, arguments) && !self.is_users(name) {
+            return Some(name);
+        }
+        arguments.iter().find_map(|argument| self.new_call(argument))
+    }
+}
+
+fn is_new(name: &str, arguments: &[Expr]) -> bool {
+    let text = |at: usize| if let Value::Text(text) = arguments.get(at)?.constant()? { Some(&**text) } else { None };
+    let backtracks = |at| text(at).is_some_and(java_regex::backtracks);
+    match (name, arguments) {
+        ("rand", [_])
+        | ("rand_integer" | "is_json", [_, _])
+        | ("to_timestamp_ltz", [_, _, _])
+        | ("num_nonnulls", _) => true,
+        ("to_timestamp_ltz", [_, Expr::Call(_, _, digits)]) => digits.is_integer(),
+        ("encode" | "decode", _) => text(1).is_some_and(|set| set.to_uppercase().starts_with("UTF-16")),
+        ("json_exists" | "json_value" | "json_query", _) => {
+            arguments.len() > 4 || text(1).is_some_and(json_path::is_new)
+        }
+        ("str_to_map", _) => backtracks(1) || backtracks(2),
+        _ if name.starts_with("regexp") => backtracks(1),
+        _ => name.contains(' ') || name.starts_with(zones::PREFIX) || yields(name),
     }
 }

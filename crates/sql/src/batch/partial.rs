@@ -4,7 +4,7 @@
 
 use super::table::{GridTable, Partial, can_send};
 use crate::data::{Column, SqlType};
-use crate::expr::{Expr, from_datafusion};
+use crate::expr::Expr;
 use crate::functions::zoned;
 use crate::session::Error;
 use datafusion::common::tree_node::Transformed;
@@ -61,8 +61,7 @@ impl Input {
 
     /// An expression over the plan's output, as one over the table's columns.
     pub(super) fn convert(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
-        let expr = from_datafusion(expr, schema, &self.table.functions).ok().filter(can_send);
-        let expr = expr.filter(|expr| can_inline([expr], &self.columns))?;
+        let expr = self.table.sent(expr, schema).filter(|expr| can_inline([expr], &self.columns))?;
         // A copy of a volatile expression would have another value.
         Some(expr.substitute(&|at| self.columns[at].clone())).filter(|expr| can_send(expr) && !expr.is_volatile())
     }

@@ -95,7 +95,13 @@ impl GridTable {
     /// A filter in the form that steps evaluate.
     fn filter(&self, filter: &df::Expr) -> Option<Expr> {
         let schema = DFSchema::try_from(self.schema()).ok().filter(|_| self.partial.is_none())?;
-        from_datafusion(&unnormalize_col(filter.clone()), &schema, &self.functions).ok().filter(can_send)
+        self.sent(&unnormalize_col(filter.clone()), &schema)
+    }
+
+    /// An expression in the form that the partitions get, if they can all evaluate it.
+    pub(super) fn sent(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
+        let expr = from_datafusion(expr, schema, &self.functions).ok().filter(can_send);
+        expr.filter(|expr| !self.host.has_older_peers() || self.functions.new_call(expr).is_none())
     }
 
     /// The filters of a scan, which are those that this table accepted.

@@ -139,7 +139,7 @@ impl Guard {
         self.host.random()
     }
 
-    pub(super) fn has_older_peers(&self) -> bool {
+    pub(crate) fn has_older_peers(&self) -> bool {
         self.host.has_older_peers()
     }
 

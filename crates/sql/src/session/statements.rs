@@ -226,7 +226,9 @@ impl Session {
             plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
         }
         let plan = plan?;
-        if let Some(form) = upgrades::new_query_form(&plan.nodes).filter(|_| host.has_older_peers()) {
+        if host.has_older_peers()
+            && let Some(form) = upgrades::lacking(&plan.nodes, functions)
+        {
             let cause = format!("a peer still runs 0.1.1, which lacks {form}");
             return Err(crate::syntax::refuse(cause, "upgrade every peer first").into());
         }

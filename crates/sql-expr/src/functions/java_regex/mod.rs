@@ -25,6 +25,11 @@ enum Compiled {
     Backtracking(Program),
 }
 
+/// Whether a pattern has lookaround, a backreference or an atomic group.
+pub(super) fn backtracks(source: &str) -> bool {
+    translate(source, Target::Linear).is_ok_and(|translated| translated.backtracks)
+}
+
 impl JavaRegex {
     pub(super) fn new(source: &str) -> Result<JavaRegex> {
         let translated = |target| translate(source, target).map_err(|reason| invalid(source, reason));

@@ -1,6 +1,6 @@
 //! What a session launches for an insert into a map without a primary key.
 
-use crate::data::{Column, Row};
+use crate::data::{Column, Row, SqlType, Value};
 use crate::functions::Functions;
 use crate::session::{
     Caller, DEFAULT_MEMORY_BYTES, Engine, Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Reply, Request,
@@ -43,6 +43,31 @@ async fn a_launch_beside_older_peers_warns_and_can_be_repeated_after_the_upgrade
     assert!(warns);
     grid.has_older_peers.store(false, Relaxed);
     assert_eq!(launch(&grid).await, (arguments, false));
+}
+
+#[tokio::test]
+async fn a_launch_beside_older_peers_is_refused_only_for_the_functions_that_they_lack() {
+    let mut functions = Functions::new();
+    functions.register_scalar("inet_aton", &[SqlType::String], SqlType::Int, |_| Ok(Value::Null)).unwrap();
+    let lacking = r"PRINTF(s); PERCENTILE(n, 0.5); LISTAGG(s ORDER BY n); RAND(n); s IS JSON ARRAY; REGEXP(s, '(a)\1');
+        JSON_VALUE(s, '$..a'); JSON_VALUE(s, '$.a' ERROR ON ERROR); ENCODE(s, 'utf-16'); TO_TIMESTAMP_LTZ(n, n);
+        (SELECT n FROM t)";
+    let known = "inet_aton(s); LISTAGG(s); RAND_INTEGER(n); s IS JSON; REGEXP(s, '(a)$'); REGEXP(s, s);
+        JSON_VALUE(s, 'lax $.a[0].*'); ENCODE(s, 'utf-8'); TO_TIMESTAMP_LTZ(n, 3); TO_TIMESTAMP_LTZ(s, s)";
+    for (calls, is_refused) in [(lacking, true), (known, false)] {
+        for call in calls.split(';') {
+            let script = format!(
+                "CREATE TEMPORARY TABLE t (n INT, s STRING) WITH ('connector' = 'datagen');
+                 CREATE TEMPORARY TABLE o (s STRING) WITH ('connector' = 'blackhole');
+                 INSERT INTO o SELECT CAST({call} AS STRING) FROM t"
+            );
+            let grid = Arc::new(Grid { has_older_peers: true.into(), ..Grid::default() });
+            let engine = Engine::new(grid, functions.clone(), DEFAULT_MEMORY_BYTES);
+            let replies = engine.run(Request { script, ..Request::default() }, Arc::new(Admin)).unwrap();
+            let error = replies.try_collect::<Vec<_>>().await.err();
+            assert_eq!(error.map(|it| it.to_string().contains("0.1.1")), is_refused.then_some(true), "{call}");
+        }
+    }
 }
 
 /// Keeps the arguments of the last launch.

@@ -18,7 +18,8 @@ pub(super) struct Refill {
 
 /// Whether the operator's result depends on neither the time nor the order of its input rows.
 fn ignores_order(op: &Op) -> bool {
-    const BY_ARRIVAL: [&str; 6] = ["first_value", "last_value", "any_value", "listagg", "array_agg", "json_arrayagg"];
+    const BY_ARRIVAL: [&str; 7] =
+        ["first_value", "last_value", "any_value", "listagg", "string_agg", "array_agg", "json_arrayagg"];
     match op {
         Op::Group(group) => !group.aggregates.iter().any(|call| BY_ARRIVAL.contains(&call.function.as_str())),
         Op::Rank(rank) => rank.window.is_none() && matches!(rank.order, RankOrder::Columns(_)),

@@ -167,7 +167,7 @@ fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Bui
         Op::SortByTime(order) => sort::build(order, &input()?),
         Op::Deadlines(list) => Ok(deadlines::build(list, node)),
         Op::SortedOver(over) => sorted_over::build(over, &input()?, functions),
-        Op::Stamp(values) => stamp::build(values, &input()?, &crate::plan::order_key(&plan.nodes, at), functions),
+        Op::Stamp(values) => stamp::build(values, &input()?, &plan.nodes[..=at], functions),
         Op::Watermark => times::build(times::Times::Watermark, &input()?),
         Op::Retime { column, lag_ms } => times::build(times::Times::Retime(*column, *lag_ms), &input()?),
         Op::Join(_) => join::build(plan, at, functions),

@@ -5,15 +5,28 @@ use super::{Built, Change, Changes, Input, RowOperator, adds, decode};
 use crate::data::codec;
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
+use crate::plan::{Node, Op, order_key};
 use bytes::Bytes;
 use keystead_stream::Result;
 use keystead_stream::engine::{Context, Timer, varint};
 
-pub(super) fn build(values: &[Expr], input: &Input, keys: &[usize], functions: &Functions) -> Result<Built> {
-    let (signature, ttl_ms) = (input.row_signature(values), input.ttl_ms);
+/// `nodes` ends with its own.
+pub(super) fn build(values: &[Expr], input: &Input, nodes: &[Node], functions: &Functions) -> Result<Built> {
+    let (signature, keys) = (input.row_signature(values), order_key(nodes, nodes.len() - 1));
+    let ttl_ms = input.ttl_ms.filter(|_| may_expire(nodes));
     let values = values.iter().map(|value| RowEvaluator::new(value, &input.types, functions));
     let values = values.collect::<Result<Vec<_>>>()?;
-    input.built("stamp", keys, &signature, move || Stamp { values: values.clone(), rows: Keyed::new(ttl_ms) })
+    input.built("stamp", &keys, &signature, move || Stamp { values: values.clone(), rows: Keyed::new(ttl_ms) })
+}
+
+/// Whether an operator before the last node may forget a row. Otherwise its retraction can come at any time.
+fn may_expire(nodes: &[Node]) -> bool {
+    let mut expires = Vec::new();
+    for node in nodes {
+        let has_ttl = node.updating && matches!(node.op, Op::Group(_) | Op::Rank(_) | Op::Join(_) | Op::SortedOver(_));
+        expires.push(has_ttl || node.inputs.iter().any(|input| expires.get(*input) == Some(&true)));
+    }
+    expires.last() == Some(&true)
 }
 
 /// Equal rows, under their hash. The header is their count, as a varint.

@@ -68,6 +68,9 @@ fn plan_error(message: &str) -> Error {
         // `Resolver` adds the suggestion: DataFusion offers the nearest name however far it is.
         return invalid(format!("{NO_FUNCTION}{name}`"));
     }
+    if message.contains("In/Exist/SetComparison subquery can only be used") {
+        return refuse("a subquery is not supported in this clause", "select it, and use the name of that column");
+    }
     if let Some(name) = message.strip_prefix("Invalid qualifier ") {
         return refuse(format!("{NO_QUALIFIER} `{name}`"), "write a name from FROM before `.*`");
     }

@@ -1,6 +1,6 @@
 //! Completes a window that builds on a named one, as in `OVER (w ORDER BY x)`. DataFusion would ignore the name.
 
-use crate::syntax::{Name, invalid, unknown};
+use crate::syntax::{Name, invalid};
 use datafusion::sql::sqlparser::ast::{
     Expr, NamedWindowDefinition, NamedWindowExpr, Select, WindowSpec, visit_expressions,
 };
@@ -47,13 +47,11 @@ impl NamedWindows {
     pub(super) fn complete(&mut self, window: &mut WindowSpec) -> Result<()> {
         let known = self.scopes.last().map_or(&[][..], Vec::as_slice);
         // Definitions may name each other in a cycle.
-        for _ in 0..=known.len() {
+        for _ in known {
             let Some(name) = window.window_name.take() else { break };
             let in_any_case = || known.iter().find(|it| it.0.eq_ignore_ascii_case(&name.value));
-            let Some((_, base)) = known.iter().find(|it| it.0 == name.value).or_else(in_any_case) else {
-                let error = unknown("window", &name.value, known.iter().map(|it| it.0.as_str()));
-                return Err(error.at(Name::from(&name).location()));
-            };
+            // 0.1.1 accepts a name that is not defined.
+            let Some((_, base)) = known.iter().find(|it| it.0 == name.value).or_else(in_any_case) else { break };
             self.copied += base.to_string().len();
             if self.copied > MAX_COPIED_BYTES {
                 let cause = format!("with their names replaced, the windows exceed {MAX_COPIED_BYTES} bytes");

@@ -33,6 +33,8 @@ pub(super) struct Framed {
     current: Accumulator,
     /// The rows in `current`.
     taken: Range<usize>,
+    /// That of `current`. Many rows may share a frame, and a percentile reads all its values.
+    result: Option<Value>,
 }
 
 impl Call {
@@ -50,7 +52,7 @@ impl Call {
             }
             (Some(span), ..) => {
                 let empty = Accumulator::new(call, &input.types, functions)?;
-                Call::Framed(Box::new(Framed { span: *span, current: empty.clone(), empty, taken: 0..0 }))
+                Call::Framed(Box::new(Framed { span: *span, current: empty.clone(), empty, taken: 0..0, result: None }))
             }
             _ if call.distinct || call.filter.is_some() => return refuse("with DISTINCT or FILTER", "leave it out"),
             (_, "ROW_NUMBER", []) => Call::Number,
@@ -100,12 +102,14 @@ impl Framed {
         let is_reached = |other: &usize| start.is_none_or(|start| compare(*other, start).is_ge());
         let first = (self.taken.start..rows.len()).find(is_reached).unwrap_or(rows.len());
         if first != self.taken.start {
-            (self.current, self.taken) = (self.empty.clone(), first..first);
+            (self.current, self.taken, self.result) = (self.empty.clone(), first..first, None);
         }
         while self.taken.end < rows.len() && end.is_none_or(|end| compare(self.taken.end, end).is_le()) {
             self.current.add(&rows[self.taken.end].row)?;
             self.taken.end += 1;
+            self.result = None;
         }
-        self.current.result()
+        let result = self.result.take().map_or_else(|| self.current.result(), Ok)?;
+        Ok(self.result.insert(result).clone())
     }
 }

@@ -1,7 +1,11 @@
 //! Searches by backtracking, for lookaround, backreferences and atomic groups.
 //!
 //! Every instruction and every character read counts as a step, so the limit bounds the time, and a replay fails on
-//! the same rows. `fancy-regex` counts only its backtracks, and cannot be cancelled.
+//! the same rows.
+//!
+//! `fancy-regex` 0.19 has no such bound. It counts only backtracks, and starts that count again at each match. Between
+//! two of them, a part that it hands to `regex-automata` may read the whole text, so a lookahead can take quadratic time
+//! within the limit. Nor can its search be cancelled.
 
 use super::program::{Inner, Instruction, Program};
 use crate::budget;

@@ -78,7 +78,7 @@ pub fn convert(
 pub fn targets(name: &str, parameters: &[SqlType], types: &[DataType]) -> Vec<DataType> {
     let parameters: Vec<DataType> = parameters.iter().map(SqlType::to_arrow).collect();
     let group = |at: usize| match name {
-        "row" | "map_from_arrays" | "sort$key" => at,
+        "row" | "map_from_arrays" | "sort key" => at,
         "map_of" => at % 2,
         "simple_case" => usize::from(at == 0 || at % 2 == 1 && at + 1 < types.len()),
         _ => 0,

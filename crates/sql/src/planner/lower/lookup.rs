@@ -13,7 +13,8 @@ use crate::syntax::{invalid, refuse};
 use crate::tables;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::{self as df, LogicalPlan};
+use datafusion::logical_expr::{self as df, ExprSchemable, LogicalPlan};
+use keystead_sql_exec::data::instants;
 use keystead_stream::Result;
 
 const CLAUSE: &str = "SYSTEM_TIME AS OF";
@@ -172,11 +173,19 @@ impl Graph {
     /// The result has the left columns, then the element or its fields.
     pub(super) fn unnest(&mut self, left: &Rel, schema: &DFSchema, array: &df::Expr, outer: bool) -> Result<Rel> {
         crate::planner::workers::lateral::check_scope(array, schema)?;
+        let mask = |array: &df::Expr| array.get_type(schema).map(|ty| instants::mask(&ty)).map_err(explain_error);
+        let planned = self.functions.zone().map(|_| mask(array)).transpose()?;
         let array = array.clone().transform(|expr| match expr {
             df::Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(df::Expr::Column(column))),
             other => Ok(Transformed::no(other)),
         });
-        let (mut array, types) = (self.convert(&array.map_err(explain_error)?.data, schema)?, self.types(left.node));
+        let array = array.map_err(explain_error)?.data;
+        // The elements got their type while a UNION still had that of its first query.
+        if planned.is_some() && planned != Some(mask(&array)?) {
+            let cause = "`UNNEST` reads a column in which a UNION mixes TIMESTAMP and TIMESTAMP_LTZ";
+            return Err(refuse(cause, "cast it to one type in each of its queries"));
+        }
+        let (mut array, types) = (self.convert(&array, schema)?, self.types(left.node));
         if let SqlType::Map(..) = array.ty(&types) {
             array = Expr::call("map_entries", vec![array], &types, &self.functions)?;
         } else if let SqlType::Multiset(_) = array.ty(&types) {

@@ -46,6 +46,12 @@ pub(super) fn rewrite(expr: &mut Expr, environment: &Environment) -> Result<()> 
 
 /// `ARRAY(query)` as an aggregate over the query.
 fn array_of(query: &mut ast::Query) -> Result<Expr> {
+    // Further parentheses must not hide its ORDER BY.
+    while let ast::Query { with: None, order_by: None, limit_clause: None, fetch: None, body, .. } = &*query
+        && let SetExpr::Query(inner) = &**body
+    {
+        *query = (**inner).clone();
+    }
     let (mut columns, mut order) = (vec!["`$0`".to_owned()], Vec::new());
     if let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) {
         for key in keys {

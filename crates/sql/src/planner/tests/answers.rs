@@ -150,3 +150,35 @@ fn ranks_in_the_order_of_time_are_never_updated() {
         assert_eq!(lines(&plan, setup).unwrap(), ["1,1,1", "2,2,2", "2,2,2", "2,2,2", "9,5,3", "9,5,3"]);
     }
 }
+
+#[test]
+fn a_volatile_value_expires_only_if_its_row_can() {
+    let after_an_hour = |query: &str| {
+        let table =
+            "CREATE TABLE t (id INT) WITH ('connector' = 'values', 'changelog' = 'true', 'data' = '+I,1; -D,1')";
+        let plan = Script::default().plan(&format!("{table}; SET 'table.exec.state.ttl' = '1 s'; {query}")).unwrap();
+        let mut harness = testing::start(&plan, &Functions::default(), Setup::restoring()).unwrap();
+        harness.read("scan-t", 1).unwrap();
+        harness.advance_time(std::time::Duration::from_secs(3_600)).unwrap();
+        let has_state = harness.stored_rows("stamp-1").unwrap() > 0;
+        harness.run_to_end().unwrap();
+        (has_state, testing::apply(testing::take(&mut harness, &plan).unwrap()).len())
+    };
+    assert_eq!(after_an_hour("SELECT id, NOW() FROM t"), (true, 0));
+    assert_eq!(after_an_hour("SELECT id, NOW() FROM t GROUP BY id"), (false, 1));
+}
+
+#[test]
+fn a_view_follows_the_clock_unless_the_first_release_planned_it_without() {
+    let mut script = Script::with_tables();
+    script.settings.follows_clock = true;
+    for (query, follows) in [
+        ("SELECT k, COUNT(*), UUID() FROM recent GROUP BY k", true),
+        ("SELECT k, RANK() OVER (ORDER BY MAX(ts)) FROM recent GROUP BY k", true),
+        ("SELECT k, UUID() FROM recent", false),
+        ("SELECT k, COUNT(*) OVER (ORDER BY ts) FROM recent", false),
+    ] {
+        let plan = script.plan(&format!("WITH recent AS (SELECT * FROM e WHERE ts > NOW()) {query}"));
+        assert_eq!(plan.is_ok_and(|plan| super::explain(&plan).contains("Deadlines")), follows, "{query}");
+    }
+}

@@ -10,6 +10,8 @@ use crate::planner::{self, Settings};
 use crate::syntax;
 use keystead_stream::Result;
 use keystead_stream::testing::Setup;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const TABLE: &str = "CREATE TABLE t (k INT, s STRING, v INT, f INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts)
     WITH ('connector' = 'values', 'data' = '1,b,3,2,2024-03-01 08:00:01; 1,a,1,-1,2024-03-01 08:00:02
@@ -121,7 +123,9 @@ fn a_constant_seed_starts_a_sequence() {
     assert_eq!(lines(&plan.unwrap(), Setup::batched()).unwrap(), ["a,8,0.7308781907032909", "b,5,0.7308781907032909"]);
 }
 
-struct Latest;
+/// It counts the results that are asked of it.
+#[derive(Default)]
+struct Latest(Arc<AtomicUsize>);
 
 impl AggregateFunction for Latest {
     fn initial(&self) -> Value {
@@ -138,6 +142,7 @@ impl AggregateFunction for Latest {
     }
 
     fn result(&self, state: &Value) -> Result<Value> {
+        self.0.fetch_add(1, Relaxed);
         Ok(state.clone())
     }
 }
@@ -148,13 +153,23 @@ fn users_keep_the_names_that_became_built_in() {
         let (mut scalar, mut aggregate, types) = (Functions::new(), Functions::new(), [SqlType::Int, SqlType::Int]);
         check_name(name, FunctionKind::Scalar, &scalar).unwrap();
         scalar.register_scalar(name, &types, SqlType::Int, |arguments| Ok(arguments[0].clone())).unwrap();
-        aggregate.register_aggregate(name, &types, SqlType::Int, Latest).unwrap();
+        aggregate.register_aggregate(name, &types, SqlType::Int, Latest::default()).unwrap();
         for mut functions in [scalar, aggregate] {
             let query =
                 syntax::parse(&format!("SELECT {name}(key, value) FROM (VALUES (7, 8)) AS t (key, value)")).unwrap();
             let plan = planner::plan(&query[0], &Catalog::default(), &Settings::default(), &functions, &[]).unwrap();
             assert_eq!(testing::apply(testing::run(&plan, &functions, Setup::batched()).unwrap()), [[Value::Int(7)]]);
-            assert!(functions.register_aggregate(name, &types, SqlType::Int, Latest).is_err());
+            assert!(functions.register_aggregate(name, &types, SqlType::Int, Latest::default()).is_err());
         }
     }
+}
+
+#[test]
+fn rows_with_one_frame_share_its_result() {
+    let (mut functions, results) = (Functions::new(), Arc::default());
+    functions.register_aggregate("latest", &[SqlType::Int], SqlType::Int, Latest(Arc::clone(&results))).unwrap();
+    let query = syntax::parse("SELECT latest(n) OVER () FROM (VALUES 1, 2, 3) AS t (n)").unwrap();
+    let plan = planner::plan(&query[0], &Catalog::default(), &Settings::default(), &functions, &[]).unwrap();
+    assert_eq!(testing::run(&plan, &functions, Setup::batched()).unwrap().len(), 3);
+    assert_eq!(results.load(Relaxed), 1);
 }

@@ -76,3 +76,9 @@ SELECT HOUR(window_start), HOUR(window_time) FROM TUMBLE(TABLE a, DESCRIPTOR(arr
 
 SELECT t.id FROM t JOIN naive FOR SYSTEM_TIME AS OF t.l ON t.id = naive.id
 --> one input's event time is a TIMESTAMP, and another's is a TIMESTAMP_LTZ
+
+SELECT ARRAY_AGG(n ORDER BY p + n * INTERVAL '40' MINUTE, l) FROM one, UNNEST(ARRAY[1, 0]) u (n)
+--> [0, 1]
+
+SELECT y FROM (SELECT p AS x FROM one UNION ALL SELECT l FROM one), UNNEST(ARRAY[x]) u (y)
+--> a UNION mixes TIMESTAMP and TIMESTAMP_LTZ

@@ -383,3 +383,14 @@ fn sorted_partitions_volatile_values_and_joined_times_continue_only_as_they_were
         assert!(refusal.cause().contains("OVER PARTITION BY k"), "{refusal}");
     }
 }
+
+#[test]
+fn a_list_in_the_order_of_arrival_is_not_computed_again_from_state() {
+    for name in ["LISTAGG", "STRING_AGG"] {
+        let template = format!(
+            "o b {{bx|bxy}}: SELECT b, SUM(a) {{|, CHAR_LENGTH({name}(CAST(a AS STRING), '-'))}} FROM u GROUP BY b"
+        );
+        let refusal = changed(&[&variant(&template, 0)], &[&variant(&template, 1)]).err().expect(name);
+        assert!(refusal.cause().contains("would get retractions"), "{refusal}");
+    }
+}

@@ -59,18 +59,6 @@ pub(super) fn all() -> impl Iterator<Item = &'static Builtin> {
     LIBRARY.iter().copied().flatten()
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn no_name_is_declared_twice() {
-        let mut seen = BTreeSet::new();
-        let repeated: Vec<_> = super::all().flat_map(|each| each.names).filter(|name| !seen.insert(**name)).collect();
-        assert!(repeated.is_empty(), "{repeated:?}");
-    }
-}
-
 impl Functions {
     /// A call within the expression that peers of 0.1.1 cannot evaluate, as far as its constants tell.
     #[doc(hidden)]
@@ -99,5 +87,17 @@ fn is_new(name: &str, arguments: &[Expr]) -> bool {
         ("str_to_map", _) => backtracks(1) || backtracks(2),
         _ if name.starts_with("regexp") => backtracks(1),
         _ => name.contains(' ') || name.starts_with(zones::PREFIX) || yields(name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn no_name_is_declared_twice() {
+        let mut seen = BTreeSet::new();
+        let repeated: Vec<_> = super::all().flat_map(|each| each.names).filter(|name| !seen.insert(**name)).collect();
+        assert!(repeated.is_empty(), "{repeated:?}");
     }
 }

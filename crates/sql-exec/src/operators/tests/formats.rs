@@ -54,7 +54,7 @@ fn percentiles() {
     let case = Case { width: 3, ..Case::new(Op::Group(Group { keys: vec![0], aggregates })) };
     let mut bench = case.start(Mode::Restoring);
     bench.insert(0, 0, vec![Value::Int(1), Value::Float(2.0), Value::Float(0.5)]).unwrap();
-    let rows = bench.harness.state_rows("op", &case.build().unwrap().states[1].0).unwrap();
+    let rows = bench.harness.state_rows("op", case.build().unwrap().states[1].0).unwrap();
     let expected = [
         "00000000 010004000000000000e03f04000000000000004003020300",
         "0000000104c000000000000000038000000000000001 01000400000000000000400302",

@@ -164,7 +164,7 @@ impl<'a> Search<'a> {
                 };
                 match taken {
                     Some(taken) => {
-                        self.charge(taken.iter().map(|json| json.get().len() + size_of_val(json)).sum())?;
+                        self.charge(taken.iter().map(|json| json.get().len() + size_of::<&RawValue>()).sum())?;
                         found.extend(taken);
                     }
                     None if may_miss || has_branched => {}

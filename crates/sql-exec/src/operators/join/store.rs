@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The rows of one side that are kept.
 const KEPT_ROWS: usize = 4;
 /// A larger cache is emptied at the end of the step. At twice this size it keeps no further rows.
-const CACHE_BYTES: usize = if cfg!(test) { 8 << 10 } else { 8 << 20 };
+const CACHE_BYTES: usize = if cfg!(test) { 8 << 10 } else { 64 << 20 };
 /// A sub-key's side and hash.
 const SUB_BYTES: usize = 9;
 
@@ -122,6 +122,8 @@ pub(super) struct Store {
     /// The memory of `index` and `keys`.
     cached: usize,
     is_used: bool,
+    /// Whether the last key that entered the cache is known to have had no rows.
+    was_new: bool,
     /// If the state was empty at its first use: the hashes of the keys since, until they are too many.
     all_keys: Option<HashTable<u32>>,
 }
@@ -139,6 +141,7 @@ impl Store {
             bytes,
             cached: 0,
             is_used: false,
+            was_new: false,
             all_keys: None,
         }
     }
@@ -155,8 +158,12 @@ impl Store {
         if !std::mem::replace(&mut self.is_used, true) {
             self.all_keys = cx.is_known_empty(self.state)?.then(HashTable::new);
         }
-        let is_new = self.all_keys.as_mut().is_some_and(|all| insert(all, xxh3_64(scope.key) as u32));
-        if is_new || cx.scan(&prefix, &prefix, 1)?.is_empty() {
+        self.was_new = match &mut self.all_keys {
+            Some(all) => insert(all, xxh3_64(scope.key) as u32),
+            // The read pays off only while keys turn out to be new.
+            None => (self.was_new || self.keys.len().is_multiple_of(16)) && cx.scan(&prefix, &prefix, 1)?.is_empty(),
+        };
+        if self.was_new {
             halves.fill_with(|| Half {
                 rows: Some(Page::default()),
                 hashes: Some(HashTable::new()),
@@ -258,7 +265,7 @@ impl Store {
         }
         self.buffer.rows.flush(cx)?;
         if self.cached > CACHE_BYTES {
-            let all_keys = self.all_keys.take().filter(|all| all.allocation_size() < CACHE_BYTES);
+            let all_keys = self.all_keys.take().filter(|all| all.allocation_size() < CACHE_BYTES / 8);
             *self = Store { is_used: true, all_keys, ..Store::new(self.state) };
         }
         Ok(())

@@ -49,7 +49,7 @@ pub(crate) struct SqlArgs {
     /// Run on a grid of one in a temporary directory, which is removed at the end
     #[arg(long)]
     local: bool,
-    /// Partitions of that grid [default: one for each core, at most 12]
+    /// Partitions of that grid [default: four for each core, at most 12]
     #[arg(long, requires = "local")]
     partitions: Option<u32>,
     /// First deploy this Python file or wheel on that grid; may be repeated
@@ -77,8 +77,9 @@ pub(crate) async fn sql(args: &SqlArgs, security: &SecurityArgs, out: &mut (dyn 
     if !args.local {
         return run(args, &security.connect(&args.connection).await?, script, &mut signals, out).await;
     }
-    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(12) as u32);
-    let mut builder = Grid::builder().listen("127.0.0.1:0").memory().partitions(args.partitions.unwrap_or(cores));
+    // A partition computes nothing while it commits, so each core needs several.
+    let partitions = std::thread::available_parallelism().map_or(4, |cores| cores.get().min(3) as u32 * 4);
+    let mut builder = Grid::builder().listen("127.0.0.1:0").memory().partitions(args.partitions.unwrap_or(partitions));
     if let Some(python) = worker_python() {
         builder = builder.worker_python(python);
     }

@@ -67,7 +67,7 @@ pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, L
         dataflow.set_json_keys(at, Arc::new(columns));
     }
     for (node, place) in &builder.layout.places {
-        // A scan whose time the query does not use has no watermark, and would hold its group back for ever.
+        // A scan whose time the query does not use has no watermark, and would block its group indefinitely.
         if let Op::Scan(Scan { table, watermark: Some(_), .. }) = &plan.nodes[*node].op {
             dataflow.alignments.extend(table.alignment()?.map(|alignment| (place.start, alignment)));
         }

@@ -25,7 +25,7 @@ impl Decoder {
         let is_ordinary = |record: &[u8]| {
             (width..TextFiles::MAX_ROW_BYTES).contains(&record.len()) && !matches!(record[0], b'#' | b' ')
         };
-        // What follows a bad record is decoded in vain, so runs grow only while there is none.
+        // Records after a bad one must be decoded again, so runs grow only while there is none.
         self.run.split(text, self.splitter.dialect(), (width, most.min(self.good_rows + 1)), is_ordinary);
         let Some(last) = self.run.records().last() else { return &[] };
         let (text, mut rows) = (&text[..last.end], self.run.records().len());

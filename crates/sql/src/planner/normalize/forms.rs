@@ -44,7 +44,34 @@ pub(super) fn rewrite(expr: &mut Expr, environment: &Environment) -> Result<()> 
     Ok(())
 }
 
-/// `ARRAY(query)` as an aggregate over the query.
+/// The items that name a query's columns.
+fn first_items(body: &SetExpr) -> &[SelectItem] {
+    match body {
+        SetExpr::Select(select) => &select.projection,
+        SetExpr::Query(query) => first_items(&query.body),
+        SetExpr::SetOperation { left, .. } => first_items(left),
+        _ => &[],
+    }
+}
+
+/// The item that a sort key refers to: by number, by alias or as the same expression.
+fn position_of(key: &Expr, items: &[SelectItem]) -> Option<usize> {
+    let is_alias = |item: &SelectItem| match (item, key) {
+        (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) => alias.value == name.value,
+        _ => false,
+    };
+    let is_same = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => expr == key,
+        _ => false,
+    };
+    let number = key.to_string().parse::<usize>().ok().filter(|number| (1..=items.len()).contains(number));
+    number
+        .map(|number| number - 1)
+        .or_else(|| items.iter().position(is_alias))
+        .or_else(|| items.iter().position(is_same))
+}
+
+/// `ARRAY(query)` as an aggregate over the query. Several columns give an array of rows.
 fn array_of(query: &mut ast::Query) -> Result<Expr> {
     // Further parentheses must not hide its ORDER BY.
     while let ast::Query { with: None, order_by: None, limit_clause: None, fetch: None, body, .. } = &*query
@@ -52,28 +79,23 @@ fn array_of(query: &mut ast::Query) -> Result<Expr> {
     {
         *query = (**inner).clone();
     }
-    let (mut columns, mut order) = (vec!["`$0`".to_owned()], Vec::new());
+    let items = first_items(&query.body).to_vec();
+    let (width, mut order) = (items.len().max(1), Vec::new());
+    let mut columns = Vec::from_iter((0..width).map(|at| format!("`${at}`")));
+    let element = if width == 1 { columns[0].clone() } else { format!("ROW({})", columns.join(", ")) };
     if let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) {
         for key in keys {
             let mut select = if let SetExpr::Select(select) = &mut *query.body { Some(select) } else { None };
-            let is_element = key.expr.to_string() == "1"
-                || select.as_ref().is_none_or(|select| match (select.projection.first(), &key.expr) {
-                    (Some(SelectItem::ExprWithAlias { alias, .. }), Expr::Identifier(name))
-                        if alias.value == name.value =>
-                    {
-                        true
-                    }
-                    (Some(SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }), key) => expr == key,
-                    _ => false,
-                });
-            if select.is_none() && !matches!(key.expr, Expr::Identifier(_) | Expr::Value(_)) {
+            let is_name = matches!(key.expr, Expr::Identifier(_) | Expr::Value(_));
+            let selected = position_of(&key.expr, &items).or((select.is_none() && width == 1 && is_name).then_some(0));
+            if select.is_none() && selected.is_none() {
                 return Err(refuse(
                     "ARRAY cannot sort this query by an expression",
                     "select from it in a further query",
                 ));
             }
-            order.push((if is_element { 0 } else { columns.len() }, key.options));
-            if let Some(select) = select.take().filter(|_| !is_element) {
+            order.push((selected.unwrap_or(columns.len()), key.options));
+            if let Some(select) = select.take().filter(|_| selected.is_none()) {
                 let alias = Ident::with_quote('`', format!("${}", columns.len()));
                 columns.push(alias.to_string());
                 select.projection.push(SelectItem::ExprWithAlias { expr: key.expr.clone(), alias });
@@ -83,10 +105,10 @@ fn array_of(query: &mut ast::Query) -> Result<Expr> {
         crate::syntax::Size::of(query)?.check()?;
     }
     let elements = match &order[..] {
-        [] => "ARRAY_AGG(`$0`)".to_owned(),
+        [] => format!("ARRAY_AGG({element})"),
         _ => {
             let keys = Vec::from_iter(order.iter().map(|(at, options)| format!("`${at}`{options}")));
-            format!("ARRAY_AGG(`$0` ORDER BY {})", keys.join(", "))
+            format!("ARRAY_AGG({element} ORDER BY {})", keys.join(", "))
         }
     };
     let from = format!("(VALUES (0)) AS `$array` ({})", columns.join(", "));

@@ -182,3 +182,12 @@ fn a_view_follows_the_clock_unless_the_first_release_planned_it_without() {
         assert_eq!(plan.is_ok_and(|plan| super::explain(&plan).contains("Deadlines")), follows, "{query}");
     }
 }
+
+#[test]
+fn an_array_of_a_query_with_several_columns_has_rows() {
+    let rows = |query: &str| lines(&Script::with_tables().plan(query).unwrap(), Setup::batched()).unwrap();
+    let expected = rows("SELECT ARRAY[ROW(2, 4), ROW(1, 23), ROW(3, 31)]");
+    for rest in ["ORDER BY 2", "ORDER BY w", "ORDER BY v + 1", "UNION SELECT 2, 4 ORDER BY w"] {
+        assert_eq!(rows(&format!("SELECT ARRAY(SELECT id, v AS w FROM e WHERE id < 4 {rest})")), expected, "{rest}");
+    }
+}

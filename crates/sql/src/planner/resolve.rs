@@ -140,6 +140,9 @@ impl<'a> Resolver<'a> {
         if may_unnest {
             relations.push(Arc::new(lateral::BatchTables(Arc::clone(self.environment))));
         }
+        if let Some(row) = self.environment.state.scalar_functions().get("row") {
+            relations.push(Arc::new(super::subqueries::arrays::Elements(Arc::clone(row))));
+        }
         let provider = Provider { environment: self.environment, sources: &sources, relations };
         let plan_of = |tree| -> Result<LogicalPlan> {
             let plan = provider.planner().sql_statement_to_plan(ast::Statement::Query(Box::new(tree)));

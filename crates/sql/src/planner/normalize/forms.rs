@@ -5,9 +5,10 @@ use crate::expr::rewrite::calls::{take, text};
 use crate::planner::environment::Environment;
 use crate::planner::rows::{RowComparisons, arguments, fields};
 use crate::planner::subqueries::ROW_TEST;
+use crate::planner::subqueries::arrays::{ELEMENTS, sort_keys};
 use crate::syntax::{Query, invalid, refuse, visit_expressions};
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, Expr, FunctionArguments, Ident, ObjectName, OrderByKind, SelectItem, SetExpr, TableFactor,
+    self, BinaryOperator, Expr, FunctionArguments, Ident, ObjectName, SetExpr, TableFactor,
 };
 use keystead_stream::Result;
 use std::ops::ControlFlow;
@@ -44,33 +45,6 @@ pub(super) fn rewrite(expr: &mut Expr, environment: &Environment) -> Result<()> 
     Ok(())
 }
 
-/// The items that name a query's columns.
-fn first_items(body: &SetExpr) -> &[SelectItem] {
-    match body {
-        SetExpr::Select(select) => &select.projection,
-        SetExpr::Query(query) => first_items(&query.body),
-        SetExpr::SetOperation { left, .. } => first_items(left),
-        _ => &[],
-    }
-}
-
-/// The item that a sort key refers to: by number, by alias or as the same expression.
-fn position_of(key: &Expr, items: &[SelectItem]) -> Option<usize> {
-    let is_alias = |item: &SelectItem| match (item, key) {
-        (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) => alias.value == name.value,
-        _ => false,
-    };
-    let is_same = |item: &SelectItem| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => expr == key,
-        _ => false,
-    };
-    let number = key.to_string().parse::<usize>().ok().filter(|number| (1..=items.len()).contains(number));
-    number
-        .map(|number| number - 1)
-        .or_else(|| items.iter().position(is_alias))
-        .or_else(|| items.iter().position(is_same))
-}
-
 /// `ARRAY(query)` as an aggregate over the query. Several columns give an array of rows.
 fn array_of(query: &mut ast::Query) -> Result<Expr> {
     // Further parentheses must not hide its ORDER BY.
@@ -79,39 +53,10 @@ fn array_of(query: &mut ast::Query) -> Result<Expr> {
     {
         *query = (**inner).clone();
     }
-    let items = first_items(&query.body).to_vec();
-    let (width, mut order) = (items.len().max(1), Vec::new());
-    let mut columns = Vec::from_iter((0..width).map(|at| format!("`${at}`")));
-    let element = if width == 1 { columns[0].clone() } else { format!("ROW({})", columns.join(", ")) };
-    if let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) {
-        for key in keys {
-            let mut select = if let SetExpr::Select(select) = &mut *query.body { Some(select) } else { None };
-            let is_name = matches!(key.expr, Expr::Identifier(_) | Expr::Value(_));
-            let selected = position_of(&key.expr, &items).or((select.is_none() && width == 1 && is_name).then_some(0));
-            if select.is_none() && selected.is_none() {
-                return Err(refuse(
-                    "ARRAY cannot sort this query by an expression",
-                    "select from it in a further query",
-                ));
-            }
-            order.push((selected.unwrap_or(columns.len()), key.options));
-            if let Some(select) = select.take().filter(|_| selected.is_none()) {
-                let alias = Ident::with_quote('`', format!("${}", columns.len()));
-                columns.push(alias.to_string());
-                select.projection.push(SelectItem::ExprWithAlias { expr: key.expr.clone(), alias });
-            }
-        }
-        // The keys have been copied, and may have subqueries of this kind themselves.
-        crate::syntax::Size::of(query)?.check()?;
-    }
-    let elements = match &order[..] {
-        [] => format!("ARRAY_AGG({element})"),
-        _ => {
-            let keys = Vec::from_iter(order.iter().map(|(at, options)| format!("`${at}`{options}")));
-            format!("ARRAY_AGG({element} ORDER BY {})", keys.join(", "))
-        }
-    };
-    let from = format!("(VALUES (0)) AS `$array` ({})", columns.join(", "));
+    let keys = sort_keys(query).iter().zip(1..).map(|(key, at)| format!("`${at}`{}", key.options));
+    let keys = Vec::from_iter(keys).join(", ");
+    let elements = format!("ARRAY_AGG(`$0` {} {keys})", if keys.is_empty() { "" } else { "ORDER BY" });
+    let from = format!("(VALUES (0)) AS `{ELEMENTS}`");
     let template = Query::parse(&format!("SELECT IFNULL((SELECT {elements} AS `$array` FROM {from}), ARRAY[])"))?;
     let mut array = template.expression().cloned().ok_or_else(|| invalid("ARRAY needs a query"))?;
     visit_expressions(&mut array, &mut |part| {

@@ -4,6 +4,7 @@
 //! move past windows, offsets and equal names. The order of joins, keys and columns here is theirs, because the state
 //! in savepoints has that layout.
 
+pub(super) mod arrays;
 mod correlation;
 mod domain;
 mod forms;

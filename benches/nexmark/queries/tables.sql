@@ -49,3 +49,13 @@ CREATE TABLE bid (
   'path' = '${DATA}/bid.csv',
   'format' = 'csv'
 );
+
+-- Flink looks rows up in a file only with these former names of the options.
+CREATE TABLE side_input (
+  side_key BIGINT,
+  side_value STRING
+) WITH (
+  'connector.type' = 'filesystem',
+  'connector.path' = '${DATA}/side_input.csv',
+  'format.type' = 'csv'
+);

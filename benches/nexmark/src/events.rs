@@ -14,12 +14,13 @@ const START_MS: u64 = 1_706_687_995_000;
 
 /// Writes `count` events into `folder`, unless it has them already. No field needs quotes.
 pub(crate) fn write(folder: &Path, count: usize) -> Result<()> {
+    fs::create_dir_all(folder)?;
+    fs::write(folder.join("side_input.csv"), Vec::from_iter((0..10_000).map(|key| format!("{key},{key}\n"))).concat())?;
     let complete = folder.join("complete");
     if complete.exists() {
         return Ok(());
     }
     eprintln!("Generating {count} events");
-    fs::create_dir_all(folder)?;
     let create = |name: &str| File::create(folder.join(name)).map(BufWriter::new);
     let (mut people, mut auctions, mut bids) = (create("person.csv")?, create("auction.csv")?, create("bid.csv")?);
     for event in EventGenerator::new(NexmarkConfig { base_time: START_MS, ..NexmarkConfig::default() }).take(count) {

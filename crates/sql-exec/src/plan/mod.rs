@@ -116,6 +116,21 @@ pub enum Op {
 }
 
 impl Op {
+    /// What it evaluates for its rows. A scan's watermark is not among them.
+    #[doc(hidden)]
+    pub fn expressions(&self) -> Vec<&Expr> {
+        match self {
+            Op::Scan(scan) => scan.projection.iter().collect(),
+            Op::Stamp(values) => values.iter().collect(),
+            Op::Values(rows) => rows.iter().flatten().collect(),
+            Op::Calc { filter, projection } => projection.iter().chain(filter).collect(),
+            Op::Join(join) => join.condition.iter().collect(),
+            Op::LookupJoin(join) => join.condition.iter().collect(),
+            Op::Match(spec) => spec.pattern.iter().filter_map(|it| it.define.as_ref()).chain(&spec.measures).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether it is a stage of its own for the functions of workers.
     #[doc(hidden)]
     pub fn runs_in_workers(&self) -> bool {

@@ -37,12 +37,13 @@ pub fn add_array_option(table: &mut Table) {
 
 /// A part of the query for which 0.1.1 has no operator.
 pub fn new_query_form(nodes: &[Node]) -> Option<&'static str> {
-    nodes.iter().find_map(|node| match node.op {
+    nodes.iter().find_map(|node| match &node.op {
         Op::SortedOver(_) => Some("ranking or OVER without a time attribute"),
         Op::Stamp(_) => Some("a function such as NOW() over updated rows"),
         Op::Watermark => Some("CURRENT_WATERMARK"),
         Op::Retime { .. } => Some("the right side's time after an interval join"),
-        _ if node.columns.iter().any(|column| matches!(column.ty, SqlType::Multiset(_))) => Some("the type MULTISET"),
+        Op::LookupJoin(join) if join.table.connector() == "filesystem" => Some("lookups in files"),
+        _ if has_multiset(node) => Some("the type MULTISET"),
         _ => None,
     })
 }
@@ -52,11 +53,12 @@ pub fn lacking(nodes: &[Node], functions: &Functions) -> Option<String> {
     let is_new = |name: &&str| name.starts_with(SORTED) || LATER.contains(name) && !functions.is_users(name);
     let function = nodes.iter().find_map(|node| {
         let aggregate = aggregates(&node.op).into_iter().map(|call| call.function.as_str()).find(is_new);
-        aggregate.or_else(|| expressions(&node.op).into_iter().find_map(|expr| functions.new_call(expr)))
+        aggregate.or_else(|| new_call(node, nodes, functions))
     });
     let words = |name: &str| match name {
         "sort key" => "ORDER BY in an aggregate".to_owned(),
         "only row" => "this subquery as a value".to_owned(),
+        "time for cast" => "casts to TIME with a fraction".to_owned(),
         "periods overlap" => "OVERLAPS".to_owned(),
         _ => format!("this use of {}", name.to_uppercase()),
     };
@@ -76,16 +78,25 @@ fn aggregates(op: &Op) -> Vec<&Aggregate> {
     }
 }
 
-fn expressions(op: &Op) -> Vec<&Expr> {
-    match op {
-        Op::Scan(scan) => scan.projection.iter().chain(scan.watermark.iter().map(|(_, value)| value)).collect(),
-        Op::Values(rows) => rows.iter().flatten().collect(),
-        Op::Calc { filter, projection } => projection.iter().chain(filter).collect(),
-        Op::Join(join) => join.condition.iter().collect(),
-        Op::LookupJoin(join) => join.condition.iter().collect(),
-        Op::Match(spec) => spec.pattern.iter().filter_map(|it| it.define.as_ref()).chain(&spec.measures).collect(),
-        _ => Vec::new(),
-    }
+fn new_call<'a>(node: &'a Node, nodes: &[Node], functions: &Functions) -> Option<&'a str> {
+    let types = |node: &Node| Vec::from_iter(node.columns.iter().map(|column| column.ty.clone()));
+    let input: Vec<SqlType> = match &node.op {
+        Op::Scan(scan) => scan.read.iter().map(|at| scan.table.columns[*at].ty.clone()).collect(),
+        Op::Match(spec) => spec.references.iter().map(|(_, ty)| ty.clone()).collect(),
+        Op::LookupJoin(_) => types(node),
+        _ => node.inputs.iter().flat_map(|input| types(&nodes[*input])).collect(),
+    };
+    node.op.expressions().into_iter().find_map(|expr| functions.new_call(expr, &input)).or_else(|| {
+        let Op::Scan(scan) = &node.op else { return None };
+        functions.new_call(&scan.watermark.as_ref()?.1, &types(node))
+    })
+}
+
+/// A plan also has the types of the columns that it does not read.
+fn has_multiset(node: &Node) -> bool {
+    let declared = scanned(std::slice::from_ref(node)).flat_map(|table| &table.columns);
+    node.columns.iter().chain(declared).any(|column| column.ty.has_multiset())
+        || node.op.expressions().into_iter().any(Expr::has_multiset)
 }
 
 /// The oldest format whose peers give these nodes their meaning.

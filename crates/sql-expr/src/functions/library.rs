@@ -5,7 +5,7 @@ use super::{
     Functions, arithmetic, clock, collections, encodings, java_regex, json, json_path, logic, math, patterns, printf,
     strings, temporal, time_text, yields, zones,
 };
-use crate::data::Value;
+use crate::data::{SqlType, Value};
 use crate::expr::Expr;
 use keystead_stream::Result;
 
@@ -62,30 +62,52 @@ pub(super) fn all() -> impl Iterator<Item = &'static Builtin> {
 impl Functions {
     /// A call within the expression that peers of 0.1.1 cannot evaluate, as far as its constants tell.
     #[doc(hidden)]
-    pub fn new_call<'a>(&self, expr: &'a Expr) -> Option<&'a str> {
+    pub fn new_call<'a>(&self, expr: &'a Expr, input: &[SqlType]) -> Option<&'a str> {
         let Expr::Call(name, arguments, _) = expr else { return None };
-        if is_new(name, arguments) && !self.is_users(name) {
+        if is_new(name, arguments, input) && !self.is_users(name) {
             return Some(name);
         }
-        arguments.iter().find_map(|argument| self.new_call(argument))
+        arguments.iter().find_map(|argument| self.new_call(argument, input))
+    }
+
+    /// Whether work that this peer could do itself may be sent to peers of 0.1.1.
+    #[doc(hidden)]
+    pub fn suits_older_peers(&self, expr: &Expr, input: &[SqlType]) -> bool {
+        self.new_call(expr, input).is_none() && !expr.has_multiset() && !has_doubtful_pattern(expr)
     }
 }
 
-fn is_new(name: &str, arguments: &[Expr]) -> bool {
-    let text = |at: usize| if let Value::Text(text) = arguments.get(at)?.constant()? { Some(&**text) } else { None };
-    let backtracks = |at| text(at).is_some_and(java_regex::backtracks);
+fn text(argument: &Expr) -> Option<&str> {
+    if let Value::Text(text) = argument.constant()? { Some(text) } else { None }
+}
+
+/// The arguments that are regular expressions.
+fn regexes<'a>(name: &str, arguments: &'a [Expr]) -> impl Iterator<Item = &'a Expr> {
+    arguments.iter().skip(1).take(if name == "str_to_map" { 2 } else { name.starts_with("regexp").into() })
+}
+
+/// Whether 0.1.1 may refuse a pattern or path that only the rows show.
+fn has_doubtful_pattern(expr: &Expr) -> bool {
+    let Expr::Call(name, arguments, _) = expr else { return false };
+    regexes(name, arguments).any(|pattern| text(pattern).is_none())
+        || JSON_QUERIES.contains(&name.as_str()) && arguments.get(1).and_then(text).is_none()
+        || arguments.iter().any(has_doubtful_pattern)
+}
+
+const JSON_QUERIES: [&str; 3] = ["json_exists", "json_value", "json_query"];
+
+fn is_new(name: &str, arguments: &[Expr], input: &[SqlType]) -> bool {
+    let (site, second) = (Site::new(name, arguments, input, None, false), arguments.get(1).and_then(text));
+    let is_of_postgres = super::postgres::overloads::bind(&site).is_some()
+        && all().any(|function| function.names.contains(&name) && (function.bind)(&site).is_err());
     match (name, arguments) {
-        ("rand", [_])
-        | ("rand_integer" | "is_json", [_, _])
-        | ("to_timestamp_ltz", [_, _, _])
-        | ("num_nonnulls", _) => true,
-        ("to_timestamp_ltz", [_, Expr::Call(_, _, digits)]) => digits.is_integer(),
-        ("encode" | "decode", _) => text(1).is_some_and(|set| set.to_uppercase().starts_with("UTF-16")),
-        ("json_exists" | "json_value" | "json_query", _) => {
-            arguments.len() > 4 || text(1).is_some_and(json_path::is_new)
+        _ if is_of_postgres || regexes(name, arguments).filter_map(text).any(java_regex::is_new) => true,
+        ("rand", [_]) | ("rand_integer" | "is_json", [_, _]) | ("to_timestamp_ltz", [_, _, _]) => true,
+        ("to_timestamp_ltz", [_, digits]) => {
+            digits.ty(input).is_integer() && digits.constant().is_none_or(Value::is_null)
         }
-        ("str_to_map", _) => backtracks(1) || backtracks(2),
-        _ if name.starts_with("regexp") => backtracks(1),
+        ("encode" | "decode", _) => second.is_some_and(|set| set.to_uppercase().starts_with("UTF-16")),
+        _ if JSON_QUERIES.contains(&name) => arguments.len() > 4 || second.is_some_and(json_path::is_new),
         _ => name.contains(' ') || name.starts_with(zones::PREFIX) || yields(name),
     }
 }

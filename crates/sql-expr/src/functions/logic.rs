@@ -44,7 +44,7 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
         })
         .with_nulls())
     }),
-    function(&["num_nonnulls"], |site| {
+    later(&["num_nonnulls"], |site| {
         site.count(|count| count >= 1)?;
         let count = |a: Args<'_>| Ok(Value::Int(a.values().filter(|value| !value.is_null()).count() as i64));
         Ok(Bound::new(site.types.to_vec(), SqlType::Int, count).with_nulls())

@@ -20,7 +20,7 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     function(&["dayofweek"], |site| extract(site, "DOW", 0)),
     function(&["timestampadd"], add),
     function(&["timestampdiff"], difference),
-    syntax(&["time_for_cast"], time_for_cast),
+    syntax(&["time for cast"], time_for_cast),
 ];
 
 /// The type of a date or time argument. A string constant is a timestamp.

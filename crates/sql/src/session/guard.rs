@@ -31,6 +31,8 @@ pub(super) struct Permitted {
     needs: Vec<Need>,
     /// The [`job::RUN`] of its job.
     pub(super) run: Option<u32>,
+    /// Whether it has the rules of 0.1.1 for the sake of a peer or a running job.
+    pub(super) is_downgraded: bool,
 }
 
 /// The pipeline of one statement. It needs no role on its name, and is cancelled when this is dropped.
@@ -118,7 +120,7 @@ impl Guard {
     /// `is_stored` says whether an external table is one of the catalogue's, unchanged.
     pub(super) fn permit(&self, plan: Plan, is_stored: impl Fn(&Table) -> bool) -> Result<Permitted> {
         let needs = access::of_plan(&plan, is_stored)?;
-        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None })
+        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None, is_downgraded: false })
     }
 
     /// Runs an administrative action and records it, also if its statement is cancelled.
@@ -147,6 +149,10 @@ impl Guard {
     pub(super) fn plan_of_job(&self, name: &str) -> Option<Plan> {
         let arguments = self.host.job_arguments(name).filter(|_| self.allows(Role::Admin, &pipeline(name)))?;
         on_large_stack(|| job::plan_of(&arguments)).ok()
+    }
+
+    pub(super) fn may_have_first_rules(&self, name: &str) -> bool {
+        self.host.job_arguments(name).is_some_and(|arguments| arguments.get(job::CORRECTED).is_none())
     }
 
     pub(crate) fn partitions(&self) -> Result<Vec<Slots>> {

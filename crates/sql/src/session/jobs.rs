@@ -25,7 +25,7 @@ pub(super) fn is_name_character(character: char) -> bool {
 }
 
 /// Text as part of a pipeline's name.
-fn plain(text: &str) -> String {
+pub(super) fn plain(text: &str) -> String {
     text.chars().take(MAX_NAME_CHARACTERS).map(|each| if is_name_character(each) { each } else { '-' }).collect()
 }
 
@@ -120,7 +120,7 @@ impl Session {
         let (plan, savepoint) =
             self.plan_inserts(statement, &self.with_streams(statement, objects).await?, parameters).await?;
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
-        warnings.extend(self.plan_warnings(&plan.nodes));
+        warnings.extend(self.plan_warnings(&plan, &plan.nodes));
         warnings.extend(super::tables::job_warnings(&plan, savepoint.as_ref()));
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.

@@ -9,6 +9,10 @@ use keystead_sql_exec::evolution::{
 use keystead_stream::engine::savepoint::Metadata;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// What a plan with the rules of 0.1.1 lacks.
+pub(super) const CORRECTIONS: &str = "later corrections of subqueries, row comparisons, USING, named windows, floats beside \
+    decimals, casts to TIME(p), equal calls of RAND or UUID and ARRAY(query), which is empty, and any edit that 0.1.1 ignored";
+
 /// The savepoint that the session's jobs start from.
 pub(super) struct Savepoint {
     pub(super) path: String,
@@ -32,10 +36,10 @@ impl Savepoint {
 
     fn warning(&self) -> Option<String> {
         self.keeps_plan().then(|| {
-            "the saved state fits only the plan of 0.1.1, so the job keeps that plan and lacks later corrections of \
-             subqueries, row comparisons, USING, named windows and floats beside decimals, and any edit that 0.1.1 \
-             ignored; start it without a savepoint to get them"
-                .to_owned()
+            format!(
+                "the saved state fits only the plan of 0.1.1, so the job keeps that plan and lacks {CORRECTIONS}; start it \
+                 without a savepoint to get them"
+            )
         })
     }
 }

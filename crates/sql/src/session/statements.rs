@@ -1,9 +1,9 @@
 //! Runs a session's statements, and decides whether a query is a pipeline or a batch query.
 
 use super::guard::Permitted;
-use super::jobs::{SAVEPOINT_COLUMN, result_of};
+use super::jobs::{SAVEPOINT_COLUMN, plain, result_of};
 use super::objects::Objects;
-use super::restore::Savepoint;
+use super::restore::{CORRECTIONS, Savepoint};
 use super::state::State;
 use super::{Error, Outcome, Result, Rows, Shared};
 use crate::batch::{self, Batch};
@@ -57,7 +57,7 @@ impl Session {
                 let objects = self.objects().await?;
                 if is_streaming(query, &objects.catalog)? {
                     let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
-                    let warnings = self.plan_warnings(&plan.nodes);
+                    let warnings = self.plan_warnings(&plan, &plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
                 }
                 // `FOR UPDATE` takes no lock, but has the rows checked at the commit.
@@ -226,9 +226,20 @@ impl Session {
             plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
         }
         let plan = plan?;
-        if host.has_older_peers()
-            && let Some(form) = upgrades::lacking(&plan.nodes, functions)
+        let lacking = |plan: &Plan| host.has_older_peers().then(|| upgrades::lacking(&plan.nodes, functions)).flatten();
+        let is_older = settings.name.as_ref().is_some_and(|name| host.may_have_first_rules(&plain(name)));
+        let (missing, older) = (lacking(&plan), launched.filter(|job| is_older && job.nodes != plan.nodes));
+        // What 0.1.1 accepts must run beside its peers, and its launch can be repeated later.
+        settings.has_first_rules = true;
+        if (missing.is_some() || older.is_some())
+            && let Ok(first) = plan_with(&settings)
+            && lacking(&first).is_none()
+            && (missing.is_some() || older.is_some_and(|job| job.nodes == first.nodes))
         {
+            let mut first = host.permit(first, |table| objects.is_stored(table))?;
+            first.is_downgraded = true;
+            return Ok(first);
+        } else if let Some(form) = missing {
             let cause = format!("a peer still runs 0.1.1, which lacks {form}");
             return Err(crate::syntax::refuse(cause, "upgrade every peer first").into());
         }
@@ -236,10 +247,15 @@ impl Session {
     }
 
     /// What a job does as 0.1.1 does, because a member has not been upgraded, and where its retractions may not match.
-    pub(super) fn plan_warnings(&self, nodes: &[Node]) -> Vec<String> {
+    pub(super) fn plan_warnings(&self, plan: &Permitted, nodes: &[Node]) -> Vec<String> {
         let shortcomings = upgrades::shortcomings(nodes).into_iter().filter(|_| self.shared.host.has_older_peers());
         shortcomings
             .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
+            .chain(plan.is_downgraded.then(|| {
+                format!(
+                    "this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it anew once all peers are upgraded"
+                )
+            }))
             .chain(nodes.iter().filter_map(|node| changelog::warning(&node.op)))
             .collect()
     }

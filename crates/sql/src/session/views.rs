@@ -112,8 +112,9 @@ impl Session {
         let define =
             |has_first_rules| planner::define_by(has_first_rules, create, &objects.catalog, &objects.functions);
         let complete = |plan: &mut Plan, has_first_rules| write_to_map(plan, name, &define(has_first_rules)?).map(drop);
-        let mut plan = Plan::clone(&*self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?);
-        let entry = define(savepoint.as_ref().is_some_and(Savepoint::keeps_plan))?;
+        let planned = self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?;
+        let mut plan = Plan::clone(&planned);
+        let entry = define(planned.is_downgraded || savepoint.as_ref().is_some_and(Savepoint::keeps_plan))?;
         let table = write_to_map(&mut plan, name, &entry)?;
         if let Some(old) = replaced.as_ref().and_then(|view| view.result.as_ref()) {
             self.check_followers(old, &table, objects)?;
@@ -145,6 +146,7 @@ impl Session {
         }
         stored.follows = followed_tables(&plan).into_iter().map(|table| table.name.clone()).collect();
         let mut plan = self.shared.host.permit(plan, |_| false)?;
+        plan.is_downgraded = planned.is_downgraded;
         plan.run = (!stored.follows.is_empty()).then(|| self.shared.host.random() as u32);
         stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed, run: plan.run });
         Ok(Ok(View { plan, savepoint, stored }))
@@ -187,7 +189,7 @@ impl Session {
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
         warnings.extend(clock_warnings(&plan)?.into_iter().chain(lost_indexes));
         // No other insert writes the view's map.
-        warnings.extend(self.plan_warnings(&plan.nodes[..plan.nodes.len() - 1]));
+        warnings.extend(self.plan_warnings(&plan, &plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
         if let Some(before) = before.filter(|_| savepoint.is_none()) {
             warnings.extend(self.expiry_warnings(&plan, objects)?);

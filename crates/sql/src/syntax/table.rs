@@ -99,6 +99,12 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
     if cursor.eat("LIKE") {
         table.like = Some((cursor.object_name()?, like_options(cursor)?));
     }
+    // Flink's lookups in files need these former names.
+    if table.options.iter().any(|(key, value)| key.text == "connector.type" && value == "filesystem") {
+        for (old, new) in [("connector.type", "connector"), ("connector.path", "path"), ("format.type", "format")] {
+            table.options.iter_mut().filter(|(key, _)| key.text == old).for_each(|(key, _)| key.text = new.to_owned());
+        }
+    }
     if table.like.is_none() && table.options.iter().all(|(key, _)| key.text != "connector") {
         let unenforced = table.postgres.is_key_unenforced.then_some((managed::KEY_ENFORCED, "false"));
         let implied = [("connector", "keystead"), (managed::MANAGED, "true")].into_iter().chain(unenforced);

@@ -9,8 +9,7 @@ use arrow::datatypes::DataType;
 use keystead_stream::{Error, ErrorKind, Result};
 
 /// The functions that take an instant as its local time. So do those of embedders and workers.
-const LOCAL: &str =
-    "extract year quarter month week hour minute second dayofyear dayofmonth dayofweek time_for_cast printf";
+const LOCAL: &str = "extract year quarter month week hour minute second dayofyear dayofmonth dayofweek printf";
 
 /// Makes a call as in UTC.
 type Plain<'a> = &'a dyn Fn(&str, Vec<Expr>) -> Result<Expr>;
@@ -157,7 +156,7 @@ pub fn call(
         }
         _ if !types.iter().any(has_any) => typed(plain(name, arguments)?, ""),
         _ => {
-            let is_local = is_foreign || LOCAL.split(' ').any(|local| local == name);
+            let is_local = is_foreign || name == "time for cast" || LOCAL.split(' ').any(|local| local == name);
             let targets = match is_local {
                 true => types.iter().map(instants::local).collect(),
                 false => targets(name, &functions.parameters(name, &arguments, input)?, types),

@@ -109,6 +109,12 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
             }
             return Ok(());
         }
+        Expr::Prefixed { prefix, value } => match prefix.value.to_uppercase().as_str() {
+            "_UTF8" | "_UTF16" => Expr::Nested(Box::new(take(value))),
+            _ => {
+                return Err(invalid(format!("the character set {prefix} is not supported")).with_remedy("leave it out"));
+            }
+        },
         Expr::Array(array) => call("array", array.elem.drain(..)),
         Expr::Tuple(fields) if !fields.is_empty() => call("row", fields.drain(..)),
         Expr::Identifier(Ident { value, quote_style: None, .. }) => {
@@ -127,7 +133,7 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
 /// A cast to `TIME(p)` keeps the digits that one to `TIME` drops.
 fn keep_fraction(value: Expr, ty: &DataType) -> Expr {
     let DataType::Time(Some(digits @ 1..=9), _) = ty else { return value };
-    call("time_for_cast", [value, literal(&Value::Int(digits.cast_signed()), &SqlType::Int)])
+    call("time for cast", [value, literal(&Value::Int(digits.cast_signed()), &SqlType::Int)])
 }
 
 /// A cast to `VARCHAR(n)` cuts, and one to `CHAR(n)` also pads.
@@ -178,6 +184,10 @@ fn special_call(function: &mut Function) -> Result<Option<Expr>> {
         }
         ("json_string", [FunctionArg::Unnamed(FunctionArgExpr::Expr(json))]) if is_json(json) => {
             Some(Expr::Nested(Box::new(take(json))))
+        }
+        ("listagg", _) if !function.within_group.is_empty() && list.clauses.is_empty() && function.over.is_none() => {
+            list.clauses.push(FunctionArgumentClause::OrderBy(std::mem::take(&mut function.within_group)));
+            None
         }
         ("map", _) => Some(call("map_of", arguments(list)?)),
         ("json_arrayagg" | "json_objectagg", _) => {

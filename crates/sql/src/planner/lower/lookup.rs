@@ -6,7 +6,7 @@ use super::time::updating_input;
 use super::{properties, stream_source};
 use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
-use crate::plan::{JoinKind, JoinType, LookupJoin, Op, RankOrder};
+use crate::plan::{JoinKind, JoinType, LookupJoin, Op, RankOrder, Scan};
 use crate::planner::errors::explain_error;
 use crate::planner::extension::Kind;
 use crate::syntax::{invalid, refuse};
@@ -41,7 +41,13 @@ impl Graph {
                 Ok(self.keep(&elements, condition.parts))
             }
             (Kind::Versioned(time), Some(table)) => {
-                let time = time.as_ref().map(|time| {
+                // Flink also takes the right table's own processing time.
+                let is_own = |time: &&datafusion::common::Column| {
+                    let own = table.schema().maybe_index_of_column(time).zip(scan_of(table));
+                    schema.maybe_index_of_column(time).is_none()
+                        && own.is_some_and(|(at, scan)| Role::of(&scan.projection[at], &[]) == Role::ProcessingTime)
+                };
+                let time = time.as_ref().filter(|time| !is_own(time)).map(|time| {
                     let (qualifier, field) = schema.qualified_field_from_column(time)?;
                     schema.index_of_column(&(qualifier, field).into())
                 });
@@ -116,17 +122,12 @@ impl Graph {
         }
     }
 
-    fn lookup(&mut self, left: &Rel, mut table: &LogicalPlan, outer: bool, mut condition: Condition) -> Result<Rel> {
-        while let LogicalPlan::SubqueryAlias(alias) = table {
-            table = &alias.input;
-        }
-        let scan = match table {
-            LogicalPlan::TableScan(scan) => Some(&stream_source(scan)?.scan),
-            _ => None,
-        };
-        let Some(scan) = scan.filter(|scan| tables::capabilities(&scan.table).is_ok_and(|can| can.lookup)) else {
+    fn lookup(&mut self, left: &Rel, table: &LogicalPlan, outer: bool, mut condition: Condition) -> Result<Rel> {
+        let Some(scan) = scan_of(table).filter(|scan| tables::capabilities(&scan.table).is_ok_and(|can| can.lookup))
+        else {
             let cause = "a join as of processing time needs a table that supports lookups on its right side";
-            let remedy = "use a table with the keystead connector, or join as of event time";
+            let remedy =
+                "use the connector keystead, jdbc or filesystem (without change events), or join as of event time";
             return Err(refuse(cause, remedy).at("SYSTEM_TIME"));
         };
         let (table, width) = (&scan.table, left.roles.len());
@@ -207,6 +208,14 @@ impl Graph {
         let columns = self.columns(input.node).iter().cloned().chain([Column::new("element", *element)]).collect();
         let node = self.add(Op::Unnest { column, outer }, vec![input.node], columns);
         Ok(self.calc(&Rel { node, roles: input.roles }, None, values))
+    }
+}
+
+fn scan_of(table: &LogicalPlan) -> Option<&Scan> {
+    match table {
+        LogicalPlan::SubqueryAlias(alias) => scan_of(&alias.input),
+        LogicalPlan::TableScan(scan) => Some(&stream_source(scan).ok()?.scan),
+        _ => None,
     }
 }
 

@@ -109,6 +109,9 @@ impl VisitorMut for Normalizer<'_> {
         {
             flow(self.windows.complete(window))?;
         }
+        if let Expr::Cast { data_type: ast::DataType::Time(digits, _), .. } = expr {
+            digits.take_if(|_| self.environment.has_first_rules);
+        }
         if self.environment.functions.zone().is_some() {
             flow(rewrite::zones::rewrite(expr))?;
         }

@@ -30,7 +30,7 @@ fn nexmark_is_planned_with_the_cheapest_operators() {
         8 => "Scan WindowGroup Scan WindowGroup WindowJoin",
         9 => "Scan Scan Join Rank",
         11 | 12 => "Scan WindowGroup",
-        13 => "Scan Values Join Join Join Join",
+        13 => "Scan LookupJoin",
         15..=17 => "Scan Group",
         18 | 19 => "Scan Rank",
         _ => "Scan",

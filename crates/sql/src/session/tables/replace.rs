@@ -1,7 +1,7 @@
 //! `CREATE OR REPLACE MATERIALIZED VIEW` of a running view: computes the new one beside the old one, or else
 //! continues from a savepoint.
 
-use super::streams::{calls, expressions, followed_tables};
+use super::streams::{calls, followed_tables};
 use crate::data::Column;
 use crate::expr::Expr;
 use crate::plan::{Op, Plan};
@@ -56,7 +56,7 @@ impl Session {
     pub(in crate::session) fn obstacle_to_backfill(&self, plan: &Plan, objects: &Objects) -> Result<Option<String>> {
         for (at, node) in plan.nodes.iter().enumerate() {
             if matches!(node.op, Op::LookupJoin(_) | Op::Process(_))
-                || expressions(&node.op).into_iter().any(|expr| calls(expr, "proctime"))
+                || node.op.expressions().into_iter().any(|expr| calls(expr, "proctime"))
             {
                 return Ok(Some("its result depends on when rows arrived".to_owned()));
             }

@@ -25,18 +25,6 @@ pub(in crate::session) fn followed_tables(plan: &Plan) -> Vec<&Table> {
     scanned.filter(|table| managed::is_map(table)).collect()
 }
 
-pub(super) fn expressions(op: &Op) -> Vec<&Expr> {
-    match op {
-        Op::Scan(scan) => scan.projection.iter().collect(),
-        Op::Stamp(values) => values.iter().collect(),
-        Op::Values(rows) => rows.iter().flatten().collect(),
-        Op::Calc { filter, projection } => projection.iter().chain(filter).collect(),
-        Op::Join(join) => join.condition.iter().collect(),
-        Op::LookupJoin(join) => join.condition.iter().collect(),
-        _ => Vec::new(),
-    }
-}
-
 pub(super) fn calls(expr: &Expr, function: &str) -> bool {
     matches!(expr, Expr::Call(name, arguments, _) if name == function || arguments.iter().any(|it| calls(it, function)))
 }
@@ -67,7 +55,7 @@ pub(in crate::session) fn clock_warnings(plan: &Plan) -> Result<Vec<String>> {
         let may_stamp = at + 2 == plan.nodes.len() && !matches!(node.op, Op::Stamp(_))
             || matches!(&node.op, Op::Scan(scan) if scan.watermark.is_some());
         matches!(node.op, Op::Deadlines(_)) && is_bounded(plan)
-            || expressions(&node.op).into_iter().any(|expr| calls(expr, "now") && !(may_stamp && expr.is_clock()))
+            || node.op.expressions().into_iter().any(|expr| calls(expr, "now") && !(may_stamp && expr.is_clock()))
     });
     let cause = "the view's result would not change with NOW() as time passes";
     if is_frozen && !followed_tables(plan).is_empty() {

@@ -19,9 +19,17 @@ async fn launch(grid: &Arc<Grid>) -> (Json, bool) {
     let script = "CREATE TEMPORARY TABLE s (n INT) WITH ('connector' = 'datagen');
         CREATE TEMPORARY TABLE m (n INT) WITH ('connector' = 'keystead');
         SET 'pipeline.name' = 'load'; INSERT INTO m SELECT * FROM s";
+    launch_script(grid, script).await
+}
+
+async fn run(grid: &Arc<Grid>, script: &str) -> Result<Vec<Reply>> {
     let engine = Engine::new(grid.clone(), Functions::default(), DEFAULT_MEMORY_BYTES);
     let request = Request { script: script.to_owned(), ..Request::default() };
-    let replies: Vec<Reply> = engine.run(request, Arc::new(Admin)).unwrap().try_collect().await.unwrap();
+    engine.run(request, Arc::new(Admin)).unwrap().try_collect().await
+}
+
+async fn launch_script(grid: &Arc<Grid>, script: &str) -> (Json, bool) {
+    let replies = run(grid, script).await.unwrap();
     let warns =
         |reply: &Reply| matches!(reply, Reply::Start(start) if start.session.iter().any(|it| it.contains("0.1.1")));
     (grid.job.lock().clone().unwrap(), replies.iter().any(warns))
@@ -51,13 +59,16 @@ async fn a_launch_beside_older_peers_is_refused_only_for_the_functions_that_they
     functions.register_scalar("inet_aton", &[SqlType::String], SqlType::Int, |_| Ok(Value::Null)).unwrap();
     let lacking = r"PRINTF(s); PERCENTILE(n, 0.5); LISTAGG(s ORDER BY n); RAND(n); s IS JSON ARRAY; REGEXP(s, '(a)\1');
         JSON_VALUE(s, '$..a'); JSON_VALUE(s, '$.a' ERROR ON ERROR); ENCODE(s, 'utf-16'); TO_TIMESTAMP_LTZ(n, n);
-        (SELECT n FROM t)";
+        (SELECT n FROM t); (SELECT u.n FROM t u WHERE u.s = t.s); TO_DATE(s) + n; TO_DATE(s) - d; TO_TIMESTAMP(n);
+        DECODE(s, 'hex'); REGEXP_REPLACE(s, 'a', 'b', 'g'); REGEXP(s, '\h'); TO_TIMESTAMP_LTZ(n, b); NUM_NONNULLS(n);
+        ARRAY[CAST(NULL AS INT MULTISET)][n]";
     let known = "inet_aton(s); LISTAGG(s); RAND_INTEGER(n); s IS JSON; REGEXP(s, '(a)$'); REGEXP(s, s);
-        JSON_VALUE(s, 'lax $.a[0].*'); ENCODE(s, 'utf-8'); TO_TIMESTAMP_LTZ(n, 3); TO_TIMESTAMP_LTZ(s, s)";
+        JSON_VALUE(s, 'lax $.a[0].*'); ENCODE(s, 'utf-8'); TO_TIMESTAMP_LTZ(n, 3); TO_TIMESTAMP_LTZ(s, s);
+        CAST(TO_TIMESTAMP(s) AS TIME(3)); REGEXP(s, 'a++a'); s || n; d + INTERVAL '1' DAY; ARRAY(SELECT n FROM t ORDER BY s)";
     for (calls, is_refused) in [(lacking, true), (known, false)] {
         for call in calls.split(';') {
             let script = format!(
-                "CREATE TEMPORARY TABLE t (n INT, s STRING) WITH ('connector' = 'datagen');
+                "CREATE TEMPORARY TABLE t (n INT, s STRING, d DATE, b BIGINT) WITH ('connector' = 'datagen');
                  CREATE TEMPORARY TABLE o (s STRING) WITH ('connector' = 'blackhole');
                  INSERT INTO o SELECT CAST({call} AS STRING) FROM t"
             );
@@ -67,6 +78,64 @@ async fn a_launch_beside_older_peers_is_refused_only_for_the_functions_that_they
             let error = replies.try_collect::<Vec<_>>().await.err();
             assert_eq!(error.map(|it| it.to_string().contains("0.1.1")), is_refused.then_some(true), "{call}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_correction_that_older_peers_lack_is_left_out_with_a_warning() {
+    let script = |ty: &str| {
+        format!(
+            "CREATE TEMPORARY TABLE s (ts TIMESTAMP(3), t AS CAST(ts AS {ty})) WITH ('connector' = 'datagen');
+             CREATE TEMPORARY TABLE o (t TIME) WITH ('connector' = 'blackhole');
+             SET 'pipeline.name' = 'load'; INSERT INTO o SELECT t FROM s"
+        )
+    };
+    let mixed = || Arc::new(Grid { has_older_peers: true.into(), ..Grid::default() });
+    let (grid, (plain, warns)) = (mixed(), launch_script(&mixed(), &script("TIME")).await);
+    assert!(!warns);
+    assert_eq!(launch_script(&grid, &script("TIME(3)")).await, (plain.clone(), true));
+    grid.has_older_peers.store(false, Relaxed);
+    assert_eq!(launch_script(&grid, &script("TIME(3)")).await, (plain, true));
+    grid.job.lock().take();
+    let corrected = launch_script(&grid, &script("TIME")).await;
+    assert_ne!(launch_script(&grid, &script("TIME(3)")).await.0, corrected.0);
+}
+
+#[tokio::test]
+async fn older_peers_get_no_table_with_a_multiset_and_no_lookup_in_files() {
+    let tables = "CREATE TEMPORARY TABLE t (n INT, unread ARRAY<MULTISET<INT>>) WITH ('connector' = 'datagen');
+        CREATE TEMPORARY TABLE s (n INT) WITH ('connector' = 'datagen');
+        CREATE TEMPORARY TABLE f (k INT) WITH ('connector' = 'filesystem', 'path' = 'unused', 'format' = 'csv')";
+    let grid = Arc::new(Grid { has_older_peers: true.into(), ..Grid::default() });
+    for from in ["t", "s JOIN f FOR SYSTEM_TIME AS OF PROCTIME() ON n = k"] {
+        let error = run(&grid, &format!("{tables}; EXPLAIN SELECT n FROM {from}")).await.err();
+        assert!(error.is_some_and(|it| it.to_string().contains("0.1.1")), "{from}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_query_sends_older_peers_only_what_they_evaluate_alike() {
+    let kept =
+        "PRINTF(s) = s; d + n > d; REGEXP(s, s); REGEXP(s, 'a(?=b)'); JSON_EXISTS(s, s); CAST(s AS TIME(3)) IS NULL";
+    let sent = "UPPER(s) = s; n + n > 1; REGEXP(s, 'a+'); JSON_EXISTS(s, '$.a')";
+    for (tests, is_mixed, is_sent) in [(kept, true, false), (kept, false, true), (sent, true, true)] {
+        let grid = Arc::new(Grid { has_older_peers: is_mixed.into(), ..Grid::default() });
+        for test in tests.split(';') {
+            for (query, work) in [("n FROM m WHERE", "filters there"), ("COUNT(*) FROM m GROUP BY", "aggregates there")]
+            {
+                let table = "CREATE TEMPORARY TABLE m (n INT, s STRING, d DATE) WITH ('connector' = 'keystead')";
+                let replies = run(&grid, &format!("{table}; EXPLAIN SELECT {query} {test}")).await.unwrap();
+                let shows = |it: &Reply| matches!(it, Reply::Rows(rows) if rows.iter().any(|row| row.1.contains(work)));
+                assert_eq!(replies.iter().any(shows), is_sent, "{query} {test}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_names_that_the_first_release_left_free_can_be_registered() {
+    for name in ["time_for_cast", "num_nonnulls"] {
+        Functions::new().register_scalar(name, &[], SqlType::Int, |_| Ok(Value::Null)).unwrap();
     }
 }
 
@@ -122,7 +191,7 @@ impl Host for Grid {
     }
 
     async fn jobs(&self) -> Result<Vec<Job>> {
-        unreachable!()
+        Ok(Vec::new())
     }
 
     async fn finished(&self, _: &str) -> Result<()> {
@@ -146,7 +215,7 @@ impl Host for Grid {
     }
 
     async fn maps(&self) -> Result<Vec<MapInfo>> {
-        unreachable!()
+        Ok(vec![MapInfo { name: "m".to_owned(), codec: keystead_stream::MapCodec::Json }])
     }
 
     async fn drop_map(&self, _: &str) -> Result<()> {

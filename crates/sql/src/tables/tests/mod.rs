@@ -7,6 +7,7 @@ mod definitions;
 mod files;
 mod json;
 mod launches;
+mod lookups;
 mod maps;
 mod rolling;
 mod servers;

@@ -1,6 +1,7 @@
 //! The connector `filesystem`: files in CSV, JSON or Parquet, read in name order and written exactly once.
 
 mod commit;
+mod lookup;
 mod message;
 mod parquet;
 mod parquet_footer;
@@ -17,6 +18,7 @@ pub use rolling::rolls_files;
 use super::{Access, Connector, Metadata, names};
 use crate::data::{Column, SqlType, Value};
 use crate::tables::formats::{Field, Format, in_column};
+use crate::tables::lookup::Lookup;
 use crate::tables::options::printable;
 use crate::tables::sink::Target;
 use crate::tables::source::Source;
@@ -128,16 +130,25 @@ impl Connector for Filesystem {
             Some("parquet") => names(&parquet::OPTIONS),
             _ => Format::options(table, "")?,
         };
-        Ok([names(&OPTIONS), names(&rolling::OPTIONS), names(&commit::OPTIONS), of_format].concat())
+        Ok([names(&OPTIONS), names(&rolling::OPTIONS), names(&commit::OPTIONS), names(&lookup::OPTIONS), of_format]
+            .concat())
     }
 
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {
         let spec = Spec::new(table)?;
         sink::target(table, &spec)?;
+        lookup::Options::new(table)?;
         let (bounded, updating) =
             (spec.files.watch_ms.is_none(), spec.format.as_ref().is_some_and(Format::is_changelog));
         // The files of different partitions have no order, so they cannot hold a changelog.
-        Ok(Capabilities { scan: true, insert: !updating, bounded, updating, ..Capabilities::default() })
+        Ok(Capabilities {
+            scan: true,
+            lookup: !updating,
+            insert: !updating,
+            bounded,
+            updating,
+            ..Capabilities::default()
+        })
     }
 
     fn metadata(&self) -> Vec<Metadata> {
@@ -156,6 +167,10 @@ impl Connector for Filesystem {
 
     fn target(&self, table: &Table) -> Result<Target> {
         sink::target(table, &Spec::new(table)?)
+    }
+
+    fn lookup(&self, table: &Table, keys: &[(usize, usize)]) -> Result<Lookup> {
+        lookup::new(table, keys)
     }
 
     fn probe(&self, table: &Table, access: Access) -> Result<()> {

@@ -156,7 +156,10 @@ impl ContextProvider for Provider<'_> {
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        self.environment.state.scalar_functions().get(name).cloned()
+        let function = self.environment.state.scalar_functions().get(name)?;
+        // `lower` tells the calls in the text apart by these copies.
+        let is_random = matches!(name, "rand" | "rand_integer" | "uuid");
+        Some(if is_random { Arc::new(ScalarUDF::clone(function)) } else { Arc::clone(function) })
     }
 
     fn get_higher_order_meta(&self, _name: &str) -> Option<Arc<HigherOrderUDF>> {

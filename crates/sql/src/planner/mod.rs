@@ -88,7 +88,7 @@ pub fn plan(
         let environment = Environment::streaming(functions, settings.has_first_rules);
         let no_tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
-        let mut graph = Graph::new(functions);
+        let mut graph = Graph::new(functions, settings.has_first_rules);
         graph.frames.clone_from(&settings.frames);
         graph.is_second_try = is_second_try;
         graph.follows_clock = follows_clock;

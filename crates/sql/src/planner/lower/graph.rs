@@ -1,11 +1,13 @@
 //! The operators of a statement while they are being added, and what their columns mean.
 
+use super::draws::Draws;
 use super::{fuse, properties, prune};
 use crate::data::{Column, SqlType};
 use crate::expr::Expr;
 use crate::functions::Functions;
 use crate::plan::{Frame, Node, Op};
 use keystead_stream::Result;
+use std::collections::BTreeMap;
 
 /// What a column says about time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,16 +71,22 @@ pub(in crate::planner) struct Graph {
     /// Whether it also uses the operators that would change the plans, and so the state, of statements that can do
     /// without them: those for volatile values of updated rows, and for joins and deduplication by a joined time.
     pub(in crate::planner) is_second_try: bool,
+    /// The random calls of what is being lowered. `None` with the rules of 0.1.1, by which equal ones are shared.
+    pub(super) draws: Option<Draws>,
+    /// Those of each node that has any.
+    drawn: BTreeMap<usize, Draws>,
 }
 
 impl Graph {
-    pub(in crate::planner) fn new(functions: &Functions) -> Self {
+    pub(in crate::planner) fn new(functions: &Functions, has_first_rules: bool) -> Self {
         Graph {
             functions: functions.clone(),
             nodes: Vec::new(),
             frames: Vec::new(),
             follows_clock: false,
             is_second_try: false,
+            draws: (!has_first_rules).then(Draws::new),
+            drawn: BTreeMap::new(),
         }
     }
 
@@ -111,8 +119,14 @@ impl Graph {
     pub(super) fn add(&mut self, op: Op, inputs: Vec<usize>, columns: Vec<Column>) -> usize {
         let same_types =
             |node: &Node| node.columns.iter().map(|column| &column.ty).eq(columns.iter().map(|column| &column.ty));
-        let known = self.nodes.iter().position(|node| node.inputs == inputs && same_types(node) && node.op == op);
-        known.unwrap_or_else(|| properties::push(&mut self.nodes, op, inputs, columns))
+        let draws =
+            self.draws.as_ref().filter(|it| !it.is_empty() && op.expressions().into_iter().any(Expr::is_volatile));
+        let known = self.nodes.iter().enumerate().position(|(at, node)| {
+            node.inputs == inputs && same_types(node) && node.op == op && self.drawn.get(&at) == draws
+        });
+        let at = known.unwrap_or_else(|| properties::push(&mut self.nodes, op, inputs, columns));
+        self.drawn.extend(draws.map(|draws| (at, draws.clone())));
+        at
     }
 
     /// Adds an operator whose output has no time attributes.

@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod clock;
+mod draws;
 mod fuse;
 mod graph;
 mod join;
@@ -42,6 +43,13 @@ impl Graph {
 
     /// The result has the columns of `plan`'s schema, in their order.
     fn lower(&mut self, plan: &LogicalPlan) -> Result<Rel> {
+        let outer = self.draws.as_mut().map(|current| std::mem::replace(current, draws::of(plan)));
+        let lowered = self.lower_node(plan);
+        self.draws = outer;
+        lowered
+    }
+
+    fn lower_node(&mut self, plan: &LogicalPlan) -> Result<Rel> {
         match plan {
             LogicalPlan::TableScan(scan) => self.scan(stream_source(scan)?),
             LogicalPlan::SubqueryAlias(alias) => self.lower(&alias.input),

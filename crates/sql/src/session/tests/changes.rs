@@ -394,3 +394,14 @@ fn a_list_in_the_order_of_arrival_is_not_computed_again_from_state() {
         assert!(refusal.cause().contains("would get retractions"), "{refusal}");
     }
 }
+
+#[test]
+fn state_behind_a_shared_random_call_continues_behind_separate_ones() {
+    for branch in ["SELECT k, UUID() AS u FROM e", "SELECT k, MAX(UUID()) AS u FROM e GROUP BY k, id"] {
+        let count = |from: &str| inserts(&[&format!("o k kn: SELECT k, COUNT(u) FROM ({from}) GROUP BY k")]);
+        let shared = count(&format!("WITH w AS ({branch}) SELECT * FROM w UNION ALL SELECT * FROM w"));
+        let separate = count(&format!("{branch} UNION ALL {branch}"));
+        let mut job = Job::start(&shared).read(CUT).change(&separate, Options::default(), false).unwrap();
+        assert_eq!(job.finish("o"), Job::start(&separate).finish("o"), "{branch}");
+    }
+}

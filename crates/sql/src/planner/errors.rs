@@ -30,6 +30,9 @@ pub fn explain_error(error: DataFusionError) -> Error {
             }
             schema_error(error)
         }
+        DataFusionError::NotImplemented(message) if message.starts_with("Unsupported JOIN operator") => {
+            refuse("this kind of join is not supported", "use an inner, outer or cross join, with LATERAL for APPLY")
+        }
         DataFusionError::NotImplemented(message) => {
             invalid(format!("not supported: {}", first_line(&readable(message))))
         }

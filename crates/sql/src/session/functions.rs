@@ -22,12 +22,16 @@ impl AppFunctions {
         names.into_iter().filter_map(|(name, own)| Some((name, self.declared.get(own)?))).collect()
     }
 
-    /// By `app.function`, or by the function alone.
+    /// By `app.function`, by the function alone, or as a Java class: `org.shop.NetPrice` is `net_price`.
     fn find(&self, target: &str) -> Result<&Signature> {
         let full = |(app, function): &(String, Signature)| format!("{app}.{}", function.name);
         let is_meant =
             |it: &&(String, Signature)| [&full(it), &it.1.name].iter().any(|name| name.eq_ignore_ascii_case(target));
-        self.declared.values().find(is_meant).map(|(_, function)| function).ok_or_else(|| {
+        let class = target.rsplit_once('.').map(|it| it.1).filter(|class| class.starts_with(char::is_uppercase));
+        let is_class = |name: &str| class.is_some_and(|class| class.eq_ignore_ascii_case(&name.replace('_', "")));
+        let mut of_class = self.declared.values().filter(|it| is_class(&it.1.name));
+        let only = of_class.next().filter(|_| of_class.next().is_none());
+        self.declared.values().find(is_meant).or(only).map(|(_, function)| function).ok_or_else(|| {
             let error = unknown(
                 "function",
                 target,
@@ -108,5 +112,24 @@ impl Session {
             (false, own) => self.shared.host.name_function(&name, own.as_deref()).await?,
         }
         Ok(done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AppFunctions, Signature};
+    use keystead_sql_exec::functions::workers::FunctionKind;
+
+    #[test]
+    fn a_java_class_names_the_one_function_that_is_spelled_like_it() {
+        let declared = ["net_price", "a_b", "ab"].map(|name| {
+            let (name, kind) = (name.to_owned(), FunctionKind::Scalar);
+            let function = Signature { name, kind, parameters: Vec::new(), results: Vec::new(), retracts: false };
+            (function.name.clone(), ("shop".to_owned(), function))
+        });
+        let functions = AppFunctions { declared: declared.into(), ..AppFunctions::default() };
+        assert_eq!(functions.find("org.example.NetPrice").unwrap().name, "net_price");
+        assert_eq!(functions.find("shop.Ab").unwrap().name, "ab");
+        assert!(["org.example.Ab", "other.net_price"].iter().all(|target| functions.find(target).is_err()));
     }
 }

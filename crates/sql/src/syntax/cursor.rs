@@ -72,7 +72,9 @@ impl<'a> Cursor<'a> {
             let error = self.expected(&phrases.join(" or "));
             let Some(Token::Word(word)) = self.peek() else { return error };
             match nearest(&word.value, phrases.iter().filter_map(|phrase| phrase.split(' ').next())) {
-                Some(near) if phrases.len() > 1 => error.with_remedy(format!("did you mean {near}?")),
+                Some(near) if phrases.len() > 1 && !word.value.eq_ignore_ascii_case(near) => {
+                    error.with_remedy(format!("did you mean {near}?"))
+                }
                 _ => error,
             }
         })

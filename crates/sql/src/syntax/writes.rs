@@ -210,6 +210,9 @@ fn upsert(cursor: &mut Cursor<'_>) -> Result<Write> {
     if conflict.is_some() && cursor.eat("ON CONSTRAINT") {
         cursor.name()?;
     }
+    if cursor.sees("DO ERROR") || cursor.sees("DO DEDUPLICATE") {
+        return Err(cursor.unsupported("this ON CONFLICT", "leave it out; a job's sink works as with DO DEDUPLICATE"));
+    }
     let updates = conflict.is_some() && cursor.choose(&["DO NOTHING", "DO UPDATE"])? == "DO UPDATE";
     let mut write = Write::new(table, alias, Verb::Insert { columns, query, conflict });
     if updates {

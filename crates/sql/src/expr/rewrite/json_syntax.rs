@@ -149,6 +149,9 @@ fn query(parser: &mut Parser<'_>, name: &str) -> Parsed {
     let mut clauses = if name == "json_query" { shape(parser)? } else { Vec::new() };
     let _ = eat(parser, "WITHOUT ARRAY WRAPPER") || eat(parser, "WITHOUT WRAPPER");
     let default = Expr::value(if name == "json_exists" { Value::Boolean(false) } else { Value::Null });
+    // `::` writes a boolean in lower case, as JSON has it.
+    let is_text = ty.as_ref().is_none_or(|ty| matches!(sql_type(ty), Ok(SqlType::String)));
+    let kind = if is_text { CastKind::DoubleColon } else { CastKind::Cast };
     let mut results = [default.clone(), default];
     while parser.peek_token_ref().token != Token::RParen {
         if let Some(clause) = ["ERROR ON EMPTY", "ERROR ON ERROR"].into_iter().find(|words| eat(parser, words)) {
@@ -157,7 +160,7 @@ fn query(parser: &mut Parser<'_>, name: &str) -> Parsed {
         }
         let result = match name {
             _ if eat(parser, "NULL") => Expr::value(Value::Null),
-            "json_value" if eat(parser, "DEFAULT") => cast(CastKind::Cast, parser.parse_expr()?, DataType::Text),
+            "json_value" if eat(parser, "DEFAULT") => cast(kind.clone(), parser.parse_expr()?, DataType::Text),
             "json_query" if eat(parser, "EMPTY ARRAY") => text("[]"),
             "json_query" if !clauses.contains(&"RETURNING ARRAY") && eat(parser, "EMPTY OBJECT") => text("{}"),
             "json_exists" if eat(parser, "TRUE") => Expr::value(Value::Boolean(true)),

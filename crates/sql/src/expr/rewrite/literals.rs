@@ -93,6 +93,10 @@ pub(crate) fn interval(expr: &Expr) -> Result<Option<(Value, SqlType)>> {
     let Expr::Interval(interval) = expr else { return Ok(None) };
     let text = match &*interval.value {
         Expr::Value(value) => value.clone().into_string(),
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } if interval.leading_field.is_some() => match &**expr {
+            Expr::Value(value) => value.clone().into_string().map(|text| format!("-{text}")),
+            _ => None,
+        },
         _ => None,
     };
     let name = |field: &Option<ast::DateTimeField>| field.as_ref().map(ToString::to_string);

@@ -189,5 +189,48 @@ fn an_array_of_a_query_with_several_columns_has_rows() {
     let expected = rows("SELECT ARRAY[ROW(2, 4), ROW(1, 23), ROW(3, 31)]");
     for rest in ["ORDER BY 2", "ORDER BY w", "ORDER BY v + 1", "UNION SELECT 2, 4 ORDER BY w"] {
         assert_eq!(rows(&format!("SELECT ARRAY(SELECT id, v AS w FROM e WHERE id < 4 {rest})")), expected, "{rest}");
+        let all = format!("SELECT ARRAY(SELECT * FROM (SELECT id, v FROM e) WHERE id < 4 {})", rest.replace('w', "v"));
+        assert_eq!(rows(&all), expected, "{all}");
     }
+}
+
+#[test]
+fn each_random_call_in_the_text_has_its_own_values() {
+    let mut script = Script::with_tables();
+    script.execute("CREATE VIEW tagged AS SELECT UUID() AS u FROM e", &[]).unwrap();
+    let count = |script: &Script, branch: &str| {
+        let both = format!("SELECT COUNT(DISTINCT u) FROM (({branch}) UNION ALL ({branch}))");
+        let plan = script.plan(&format!("WITH w AS (SELECT UUID() AS u FROM e) {both}")).unwrap();
+        lines(&plan, Setup::restoring()).unwrap().remove(0)
+    };
+    for (branch, expected) in [
+        ("SELECT UUID() AS u FROM e", "48"),
+        ("SELECT u FROM (SELECT RAND() AS u FROM e) AS x WHERE u >= 0", "48"),
+        ("SELECT MAX(UUID()) AS u FROM e GROUP BY k", "6"),
+        ("SELECT UUID() AS u FROM e GROUP BY k", "6"),
+        ("SELECT UUID() AS u FROM e ORDER BY id LIMIT 2", "4"),
+        ("SELECT * FROM (VALUES (UUID())) AS x (u)", "2"),
+        ("SELECT u FROM w", "24"),
+        ("SELECT u, RAND() FROM tagged", "24"),
+    ] {
+        assert_eq!(count(&script, branch), expected, "{branch}");
+    }
+    script.settings.has_first_rules = true;
+    assert_eq!(count(&script, "SELECT UUID() AS u FROM e"), "24");
+}
+
+#[test]
+fn small_forms_of_constants_and_aggregates_are_read() {
+    let query = "SELECT LISTAGG(k, _UTF16'-') WITHIN GROUP (ORDER BY v DESC), MIN(ts) + INTERVAL -'1:03' HOUR TO MINUTE
+        FROM e WHERE id < 5";
+    let plan = Script::with_tables().plan(query).unwrap();
+    assert_eq!(lines(&plan, Setup::batched()).unwrap(), ["b-b-c-a,2024-03-01 07:00:20.000"]);
+}
+
+#[test]
+fn a_boolean_default_of_json_value_is_written_as_in_json() {
+    let defaults =
+        ["FALSE", "id = 1", "'X'", "NULL", "1.5"].map(|it| format!("JSON_VALUE(k, '$.a' DEFAULT {it} ON ERROR)"));
+    let plan = Script::with_tables().plan(&format!("SELECT {} FROM e WHERE id = 1", defaults.join(", "))).unwrap();
+    assert_eq!(lines(&plan, Setup::batched()).unwrap(), ["false,true,X,NULL,1.5"]);
 }

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use keystead_base::error::{Code, Error, Result};
 pub use keystead_base::types::RemovalCause;
 use keystead_base::types::RunId;
-use keystead_stream::engine::rows::Writes;
+use keystead_stream::engine::rows::{Writes, id_of};
 
 const VERSION: u8 = 1;
 /// A batch in which entries of maps are removed.
@@ -159,6 +159,15 @@ impl PartitionEntry {
     /// # Errors
     /// `UnknownFormat` for a version or kind that is not known, `CorruptLog` for bytes that end early.
     pub fn decode(bytes: &Bytes) -> Result<Self> {
+        PartitionEntry::decode_after(bytes, |_| false).map(|(_, entry)| entry)
+    }
+
+    /// As [`PartitionEntry::decode`], but the writes of pipelines at the start of a batch stay encoded.
+    pub(crate) fn decode_to_apply(bytes: &Bytes) -> Result<(Steps<'_>, Self)> {
+        PartitionEntry::decode_after(bytes, |row| id_of(row).is_some())
+    }
+
+    fn decode_after(bytes: &Bytes, stays: impl Fn(&[u8]) -> bool) -> Result<(Steps<'_>, Self)> {
         let mut input = bytes.clone();
         let short = || Error::new(Code::CorruptLog, format!("a partition entry of {} bytes is truncated", bytes.len()));
         let unknown = || Error::new(Code::UnknownFormat, "a partition entry holds a change of an unknown kind");
@@ -170,10 +179,17 @@ impl PartitionEntry {
         let term = input.try_get_u64_le().map_err(|_| short())?;
         let run = RunId(input.try_get_u64_le().map_err(|_| short())?);
         match kind {
-            KIND_MARKER => Ok(PartitionEntry::Marker(Marker { term, run })),
+            KIND_MARKER => Ok((Steps::default(), PartitionEntry::Marker(Marker { term, run }))),
             KIND_BATCH => {
                 let number = input.try_get_u64_le().map_err(|_| short())?;
                 let count = input.try_get_u32_le().map_err(|_| short())?;
+                let all = Steps { encoded: &bytes[bytes.len() - input.len()..], count };
+                let (mut rest, mut ahead) = (all.clone(), all.clone());
+                while ahead.next().is_some_and(|(row, _)| stays(row)) {
+                    rest = ahead.clone();
+                }
+                input.advance(input.len() - rest.encoded.len());
+                let (steps, count) = (Steps { count: count - rest.count, ..all }, rest.count);
                 let mut writes = Vec::with_capacity((count as usize).min(bytes.len() / 5));
                 for _ in 0..count {
                     let row = take(&mut input).ok_or_else(short)?;
@@ -189,9 +205,34 @@ impl PartitionEntry {
                     };
                     writes.push(RowWrite { row, change });
                 }
-                Ok(PartitionEntry::Batch(Batch { term, run, number, writes }))
+                Ok((steps, PartitionEntry::Batch(Batch { term, run, number, writes })))
             }
             other => Err(Error::new(Code::UnknownFormat, format!("a partition entry is of kind {other}"))),
+        }
+    }
+}
+
+/// Encoded puts and drops, as (row, value). They end before any other or damaged write.
+#[derive(Clone, Default)]
+pub(crate) struct Steps<'a> {
+    encoded: &'a [u8],
+    pub(crate) count: u32,
+}
+
+impl<'a> Iterator for Steps<'a> {
+    type Item = (&'a [u8], Option<&'a [u8]>);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        let take = |input: &mut &'a [u8]| {
+            let length = input.try_get_u32_le().ok()?;
+            input.split_off(..length as usize)
+        };
+        self.count = self.count.checked_sub(1)?;
+        match (take(&mut self.encoded)?, self.encoded.split_off_first()?) {
+            (row, 0) => Some((row, None)),
+            (row, 1) => Some((row, Some(take(&mut self.encoded)?))),
+            _ => None,
         }
     }
 }

@@ -48,7 +48,15 @@ fn batch() -> Batch {
 }
 
 fn entries() -> [PartitionEntry; 3] {
-    let plain = Batch { writes: vec![RowWrite::put("r".into(), "v".into())], ..batch() };
+    let state = || Bytes::from_static(b"\0\0\x06\0\0\0\x01\0");
+    let plain = Batch {
+        writes: vec![
+            RowWrite::drop(state()),
+            RowWrite::put(state(), "s".into()),
+            RowWrite::put("r".into(), "v".into()),
+        ],
+        ..batch()
+    };
     let marker = Marker { term: 1, run: RunId(2) };
     [PartitionEntry::Marker(marker), PartitionEntry::Batch(batch()), PartitionEntry::Batch(plain)]
 }
@@ -56,6 +64,7 @@ fn entries() -> [PartitionEntry; 3] {
 #[test]
 fn partition_entry() {
     Fuzz::new("partition_entry", entries().map(|entry| entry.encode())).run(|input| {
+        assert_eq!(PartitionEntry::decode_to_apply(&bytes(input)).err(), PartitionEntry::decode(&bytes(input)).err());
         match PartitionEntry::decode(&bytes(input)) {
             Ok(entry) => {
                 let again = entry.encode();
@@ -76,9 +85,15 @@ fn apply(entry: PartitionEntry) -> String {
     let memory = Memory::new(None);
     let feed = FeedPool::new(FeedLimits { per_partition: 1 << 20, per_node: 1 << 20 }, memory).feed();
     let mut state = State::default();
-    assert!(state.apply(&LogId::new_term_index(term, 1), marker, true, Some(&feed)));
+    assert!(state.apply(&LogId::new_term_index(term, 1), (Default::default(), marker), true, Some(&feed)));
     let writes = batch.writes.clone();
-    assert!(state.apply(&LogId::new_term_index(term, 2), PartitionEntry::Batch(batch), true, Some(&feed)));
+    let encoded = PartitionEntry::Batch(batch).encode();
+    assert!(state.apply(
+        &LogId::new_term_index(term, 2),
+        PartitionEntry::decode_to_apply(&encoded).unwrap(),
+        true,
+        Some(&feed)
+    ));
     let (floor, head, _) = feed.extent();
     let read = feed.read(floor, 1 << 20, |_| true);
     state.revision();
@@ -86,7 +101,7 @@ fn apply(entry: PartitionEntry) -> String {
     let kept: BTreeSet<&Bytes> = writes.iter().map(|write| &write.row).collect();
     let last = |row| writes.iter().rev().find(|write| write.row == row).and_then(RowWrite::value);
     for row in kept {
-        let found = state.rows.get(row).and_then(super::state::cells::Cell::value);
+        let found = state.rows.get(row).and_then(super::state::cells::Found::value);
         assert_eq!(found.as_deref(), last(row).map(|value| &value[..]), "the last write of a row stays");
     }
     format!("a batch, head {} read {}", head > 0, read.is_ok())

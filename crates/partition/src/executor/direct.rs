@@ -50,7 +50,7 @@ pub(super) struct DirectReader {
     confirmer: Arc<Confirmer>,
     replica: Arc<ReplicaState>,
     clock: Arc<dyn WallClock>,
-    stats: Arc<ExecutorStats>,
+    pub(super) stats: Arc<ExecutorStats>,
     heat: Arc<Heat>,
     node: NodeId,
     term: u64,
@@ -136,7 +136,7 @@ impl DirectReader {
             let now_ms = state.indexes.time_ms.max(wall_ms);
             let value = match state.rows.get(&row) {
                 // An expired entry may only be hidden once its deletion is committed.
-                Some(cell) if is_expired(cell.expires_ms, now_ms) => return None,
+                Some(cell) if is_expired(cell.expires_ms(), now_ms) => return None,
                 // The value is missing if it has left RAM.
                 Some(cell) => Some(cell.value()?),
                 None => None,

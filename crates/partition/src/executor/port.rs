@@ -22,10 +22,12 @@ use keystead_transactions::limits::LOCK_WAIT;
 use keystead_transactions::stored;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// An entry with this many bytes takes no further commit.
+/// An entry with this many bytes or rows takes no further commit.
 const SHARED_BYTES: usize = 256 << 10;
+const SHARED_ROWS: u32 = 512;
 
 /// What one log entry commits for a pipeline, atomically.
 #[derive(Default)]
@@ -113,6 +115,11 @@ impl RunPort {
         Ok(())
     }
 
+    /// The number of requests that the partition has answered here.
+    pub fn requests(&self) -> u64 {
+        self.direct.stats.commands.load(Relaxed)
+    }
+
     /// Whether the run has ended, or the partition is sealed.
     pub fn has_ended(&self) -> bool {
         self.commits.is_closed()
@@ -163,6 +170,7 @@ impl Run {
         // Commits that wait for locks are resumed one by one, and newer ones must not pass them.
         while shares
             && turn.bytes < SHARED_BYTES
+            && turn.steps.count() < SHARED_ROWS
             && !self.transactions.locks.is_due()
             && let Ok((commit, waiter)) = self.commits.try_recv()
         {

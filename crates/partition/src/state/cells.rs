@@ -5,6 +5,7 @@
 //! needs no allocation up to 30 bytes. A value is one exactly sized allocation, so it never pins the network frame it
 //! arrived in.
 
+use super::pages::Pages;
 use crate::rows::is_answer;
 use bytes::Bytes;
 use std::borrow::Borrow;
@@ -26,7 +27,7 @@ const HEAD: usize = 15;
 pub(crate) const ROW_OVERHEAD: usize = 118;
 
 /// Allocator overhead per allocation.
-const ALLOCATION: usize = 16;
+pub(super) const ALLOCATION: usize = 16;
 
 /// A compact row key.
 #[derive(Clone)]
@@ -153,31 +154,9 @@ impl Cell {
         Cell { value, expires_ms, len: value_len, changed_in, dirty, used: AtomicBool::new(true) }
     }
 
-    /// The value; `None` when it is cold.
-    pub(crate) fn value(&self) -> Option<Bytes> {
-        self.used.store(true, Relaxed);
-        self.value.as_deref().map(Bytes::copy_from_slice)
-    }
-
-    /// Like [`Cell::value`], but for full scans: does not mark the value as used.
-    pub(crate) fn peek(&self) -> Option<Bytes> {
-        self.value.as_deref().map(Bytes::copy_from_slice)
-    }
-
-    /// Borrows the value without marking it as used; `None` if it is cold.
-    pub(crate) fn resident(&self) -> Option<&[u8]> {
-        self.value.as_deref()
-    }
-
     /// Whether only the backend has the value.
     pub(crate) fn is_cold(&self) -> bool {
         self.value.is_none()
-    }
-
-    /// Whether no checkpoint has the value.
-    #[cfg(test)]
-    pub(crate) fn is_dirty(&self) -> bool {
-        self.dirty
     }
 
     /// The value's length.
@@ -191,6 +170,59 @@ impl Cell {
             Some(value) if !value.is_empty() => value.len() + ALLOCATION,
             _ => 0,
         }
+    }
+}
+
+/// A row as it is read.
+#[derive(Clone, Copy)]
+pub(crate) enum Found<'a> {
+    Cell(&'a Cell),
+    Paged(&'a [u8]),
+}
+
+impl<'a> Found<'a> {
+    /// The value; `None` when it is cold.
+    pub(crate) fn value(self) -> Option<Bytes> {
+        if let Found::Cell(cell) = self {
+            cell.used.store(true, Relaxed);
+        }
+        self.peek()
+    }
+
+    /// Like [`Found::value`], but for full scans: does not mark the value as used.
+    pub(crate) fn peek(self) -> Option<Bytes> {
+        self.resident().map(Bytes::copy_from_slice)
+    }
+
+    /// Borrows the value without marking it as used; `None` if it is cold.
+    pub(crate) fn resident(self) -> Option<&'a [u8]> {
+        match self {
+            Found::Cell(cell) => cell.value.as_deref(),
+            Found::Paged(value) => Some(value),
+        }
+    }
+
+    pub(crate) fn is_cold(self) -> bool {
+        self.resident().is_none()
+    }
+
+    /// Whether it waits for a checkpoint before it can be evicted.
+    #[cfg(test)]
+    pub(crate) fn is_dirty(self) -> bool {
+        matches!(self, Found::Cell(cell) if cell.dirty)
+    }
+
+    /// The value's length.
+    pub(crate) fn len(self) -> usize {
+        match self {
+            Found::Cell(cell) => cell.len(),
+            Found::Paged(value) => value.len(),
+        }
+    }
+
+    /// When it expires by the partition's time; 0: never.
+    pub(crate) fn expires_ms(self) -> u64 {
+        if let Found::Cell(cell) = self { cell.expires_ms } else { 0 }
     }
 }
 
@@ -223,11 +255,13 @@ impl Footprint {
 /// All rows of a replica.
 ///
 /// Deduplication records are few but change with every write, so they have their own small tree. Range reads merge both
-/// trees.
+/// trees and the pages.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     rows: Tree,
     answers: Tree,
+    /// `None` if values must be evictable.
+    pages: Option<Pages>,
     bytes: usize,
     held: usize,
     dirty: usize,
@@ -242,12 +276,12 @@ struct Merged<A: Iterator, B: Iterator> {
     b: Peekable<B>,
 }
 
-impl<'a, C, A, B> Iterator for Merged<A, B>
+impl<K: Ord, C, A, B> Iterator for Merged<A, B>
 where
-    A: Iterator<Item = (&'a RowKey, C)>,
-    B: Iterator<Item = (&'a RowKey, C)>,
+    A: Iterator<Item = (K, C)>,
+    B: Iterator<Item = (K, C)>,
 {
-    type Item = (&'a RowKey, C);
+    type Item = (K, C);
 
     fn next(&mut self) -> Option<Self::Item> {
         match (self.a.peek(), self.b.peek()) {
@@ -258,10 +292,10 @@ where
     }
 }
 
-fn merged<'a, C, A, B>(a: A, b: B) -> Merged<A, B>
+fn merged<K: Ord, C, A, B>(a: A, b: B) -> Merged<A, B>
 where
-    A: Iterator<Item = (&'a RowKey, C)>,
-    B: Iterator<Item = (&'a RowKey, C)>,
+    A: Iterator<Item = (K, C)>,
+    B: Iterator<Item = (K, C)>,
 {
     Merged { a: a.peekable(), b: b.peekable() }
 }
@@ -290,6 +324,11 @@ impl Table {
         table
     }
 
+    /// Adds the pages, which then take all rows of their kind.
+    pub(super) fn with(self, pages: Option<Pages>) -> Self {
+        Table { pages, ..self }
+    }
+
     fn tree(&self, row: &[u8]) -> &Tree {
         if is_answer(row) { &self.answers } else { &self.rows }
     }
@@ -311,22 +350,22 @@ impl Table {
 
     /// Number of rows.
     pub(crate) fn len(&self) -> usize {
-        self.rows.len() + self.answers.len()
+        self.rows.len() + self.answers.len() + self.pages.as_ref().map_or(0, |pages| pages.len)
     }
 
     /// The deduplication records, in row order.
-    pub(crate) fn answers(&self) -> impl Iterator<Item = (&RowKey, &Cell)> {
-        self.answers.iter()
+    pub(crate) fn answers(&self) -> impl Iterator<Item = (&RowKey, Found<'_>)> {
+        self.answers.iter().map(|(row, cell)| (row, Found::Cell(cell)))
     }
 
     /// Bytes of keys and values.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.pages.as_ref().map_or(0, |pages| pages.bytes)
     }
 
     /// Bytes of RAM used.
     pub(crate) fn held(&self) -> usize {
-        self.held
+        self.held + self.pages.as_ref().map_or(0, Pages::held)
     }
 
     /// Bytes of RAM that cannot be evicted before a checkpoint.
@@ -339,18 +378,24 @@ impl Table {
         self.cold
     }
 
-    /// A row's cell.
-    pub(crate) fn get(&self, row: &[u8]) -> Option<&Cell> {
-        self.tree(row).get(&RowKey::new(row))
+    pub(crate) fn get(&self, row: &[u8]) -> Option<Found<'_>> {
+        match &self.pages {
+            Some(pages) if Pages::takes(row) => pages.get(row).map(Found::Paged),
+            _ => self.tree(row).get(&RowKey::new(row)).map(Found::Cell),
+        }
     }
 
-    /// The cells from a bound on, in row order.
-    pub(crate) fn range(&self, from: Bound<&[u8]>) -> impl Iterator<Item = (&RowKey, &Cell)> {
+    /// The rows from a bound on, in order.
+    pub(crate) fn range(&self, from: Bound<&[u8]>) -> impl Iterator<Item = (&[u8], Found<'_>)> {
         let range = (from.map(RowKey::new), Bound::Unbounded);
-        merged(self.rows.range::<RowKey, _>(range.clone()), self.answers.range::<RowKey, _>(range))
+        let cells = merged(self.rows.range::<RowKey, _>(range.clone()), self.answers.range::<RowKey, _>(range));
+        // Boxed, because it is large and most tables have no pages.
+        let mut paged = self.pages.as_ref().filter(|pages| pages.len > 0).map(|pages| Box::new(pages.range(from)));
+        let paged = std::iter::from_fn(move || paged.as_mut()?.next().map(|(row, value)| (row, Found::Paged(value))));
+        merged(cells.map(|(row, cell)| (row.as_slice(), Found::Cell(cell))), paged)
     }
 
-    /// The rows from one key up to, but without, another. Deduplication records are not among them.
+    /// The rows from one key up to, but without, another. It is not for deduplication records or the rows of pipelines.
     pub(crate) fn between(&self, from: &[u8], to: &[u8]) -> impl DoubleEndedIterator<Item = &RowKey> {
         self.rows.range(RowKey::new(from)..RowKey::new(to)).map(|(row, _)| row)
     }
@@ -373,6 +418,9 @@ impl Table {
     /// Puts a row and returns the previous value's metadata. `changed_in` is the current change generation, or 0 if the
     /// backend already has the row.
     pub(crate) fn put(&mut self, row: &[u8], value: &[u8], expires_ms: u64, changed_in: u16) -> Option<Before> {
+        if let Some(pages) = self.pages.as_mut().filter(|_| Pages::takes(row)) {
+            return pages.put(row, value, changed_in);
+        }
         let key = RowKey::new(row);
         let key_held = key.held();
         let new = || Cell::new(value, expires_ms, true, changed_in > 0, changed_in);
@@ -406,6 +454,9 @@ impl Table {
 
     /// Deletes a row and returns its metadata.
     pub(crate) fn delete(&mut self, row: &[u8]) -> Option<Before> {
+        if let Some(pages) = self.pages.as_mut().filter(|_| Pages::takes(row)) {
+            return pages.delete(row);
+        }
         let (key, cell) = self.tree_mut(row).remove_entry(&RowKey::new(row))?;
         self.held -= ROW_OVERHEAD + key.held();
         Some(self.forget(row.len(), &Footprint::of(&cell)))
@@ -414,6 +465,7 @@ impl Table {
     /// Clears every row's generation when the counter wraps.
     pub(crate) fn forget_generations(&mut self) {
         self.rows.values_mut().chain(self.answers.values_mut()).for_each(|cell| cell.changed_in = 0);
+        self.pages.iter_mut().for_each(Pages::forget_generations);
     }
 
     /// Marks a checkpointed row clean, unless it has changed again in generation `now`.
@@ -509,7 +561,8 @@ mod tests {
             table.put(row, b"value", 0, 0);
         }
         rows.sort();
-        let read = |table: &Table, from| table.range(from).map(|(row, _)| row.to_bytes()).collect::<Vec<_>>();
+        let read =
+            |table: &Table, from| table.range(from).map(|(row, _)| Bytes::copy_from_slice(row)).collect::<Vec<_>>();
         assert_eq!(read(&table, Bound::Unbounded), rows);
         for at in 0..rows.len() {
             assert_eq!(read(&table, Bound::Excluded(&rows[at])), rows[at + 1..]);
@@ -545,11 +598,11 @@ mod tests {
         assert_eq!(evicted(&mut table), 0, "they were written a moment ago");
         assert!(table.get(b"b").is_some_and(|cell| cell.value().is_some()), "b is used");
         assert_eq!(evicted(&mut table), 1);
-        assert!(table.get(b"a").is_some_and(Cell::is_cold), "a was clean and unused");
+        assert!(table.get(b"a").is_some_and(Found::is_cold), "a was clean and unused");
         assert_eq!(evicted(&mut table), 1, "b had its second chance, c is dirty, d is kept");
         assert_eq!(table.cold(), 2);
         assert!(table.warm(b"a", b"value") && !table.warm(b"a", b"other") && !table.warm(b"z", b""));
-        assert_eq!(table.get(b"a").and_then(Cell::value), Some(Bytes::from_static(b"value")));
+        assert_eq!(table.get(b"a").and_then(Found::value), Some(Bytes::from_static(b"value")));
         table.put(b"b", b"new", 0, 1);
         assert!(!table.warm(b"b", b"value"), "what was loaded is older than what was put");
         for row in [b"a", b"b", b"c", b"d"] {

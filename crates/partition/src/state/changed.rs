@@ -175,7 +175,7 @@ mod tests {
                             } else {
                                 rows.iter().for_each(|row| table.clean(row, changed.generation()));
                                 for row in 0..12 {
-                                    let dirty = table.get(&[row]).is_some_and(super::super::cells::Cell::is_dirty);
+                                    let dirty = table.get(&[row]).is_some_and(super::super::cells::Found::is_dirty);
                                     prop_assert!(!expected.contains(&row) || dirty || table.get(&[row]).is_none());
                                     prop_assert!(!dirty || expected.contains(&row), "{row} stays dirty");
                                 }

@@ -63,7 +63,7 @@ impl State {
     }
 
     fn is_cold(&self, row: &[u8]) -> bool {
-        self.rows.get(row).is_some_and(super::cells::Cell::is_cold)
+        self.rows.get(row).is_some_and(super::cells::Found::is_cold)
     }
 }
 
@@ -86,7 +86,7 @@ impl ReplicaState {
     /// The length of a row's value if the row is cold.
     pub(crate) fn cold_len(&self, row: &[u8]) -> Option<usize> {
         let state = self.read();
-        state.rows.get(row).filter(|cell| cell.is_cold()).map(super::cells::Cell::len)
+        state.rows.get(row).filter(|cell| cell.is_cold()).map(super::cells::Found::len)
     }
 
     pub(crate) fn has_cold(&self) -> bool {

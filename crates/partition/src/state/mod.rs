@@ -11,18 +11,20 @@ pub(crate) mod feed;
 pub(crate) mod force_recovery;
 pub(crate) mod indexes;
 pub(crate) mod memory;
+mod pages;
 pub(crate) mod replica;
 pub(crate) mod snapshot;
 
-use super::entry::{Change, PartitionEntry};
+use super::entry::{Change, PartitionEntry, Steps};
 use super::rows;
-use cells::{Cell, RowKey, Table};
+use cells::{Cell, Found, RowKey, Table};
 use changed::Changed;
 use checkpoint::Position;
 use feed::Feed;
 use indexes::Indexes;
 use keystead_raft::{LogId, term_of};
 use memory::Memory;
+use pages::Pages;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -47,7 +49,13 @@ impl State {
         true
     }
 
-    pub(super) fn apply(&mut self, log_id: &LogId, entry: PartitionEntry, track: bool, feed: Option<&Feed>) -> bool {
+    pub(super) fn apply(
+        &mut self,
+        log_id: &LogId,
+        (steps, entry): (Steps<'_>, PartitionEntry),
+        track: bool,
+        feed: Option<&Feed>,
+    ) -> bool {
         let batch = match entry {
             PartitionEntry::Marker(marker) => return self.position.fence.admit_marker(term_of(log_id), &marker),
             PartitionEntry::Batch(batch) => batch,
@@ -57,6 +65,12 @@ impl State {
         }
         if let Some(feed) = feed {
             feed.append(&batch);
+        }
+        for (row, value) in steps {
+            match value {
+                Some(value) => self.put(row, value, track),
+                None => self.delete(row, track),
+            }
         }
         for write in batch.writes {
             match write.change {
@@ -69,7 +83,7 @@ impl State {
 
     /// The newest revision recorded in the rows.
     pub(super) fn revision(&self) -> u64 {
-        let row = self.rows.get(&rows::partition_row(rows::PartitionRow::Revision)).and_then(Cell::value);
+        let row = self.rows.get(&rows::partition_row(rows::PartitionRow::Revision)).and_then(Found::value);
         row.and_then(|row| rows::decode_number(&row)).unwrap_or(0)
     }
 
@@ -115,6 +129,7 @@ pub(super) struct StateBuilder<'a> {
     memory: &'a Memory,
     evictable: bool,
     rows: Vec<(RowKey, Cell)>,
+    pages: Option<Pages>,
     indexes: Indexes,
     held: usize,
     /// The part of `held` that has been reported.
@@ -126,7 +141,8 @@ const REPORT_EVERY_BYTES: usize = 64 << 10;
 
 impl<'a> StateBuilder<'a> {
     pub(super) fn new(memory: &'a Memory, evictable: bool) -> Self {
-        StateBuilder { memory, evictable, rows: Vec::new(), indexes: Indexes::default(), held: 0, accounted: 0 }
+        let pages = (!evictable).then(Pages::default);
+        StateBuilder { memory, evictable, rows: Vec::new(), pages, indexes: Indexes::default(), held: 0, accounted: 0 }
     }
 
     pub(super) fn add(&mut self, row: &[u8], value: &[u8]) {
@@ -134,8 +150,13 @@ impl<'a> StateBuilder<'a> {
         self.indexes.on_put(row, value, expires_ms, None);
         let unaccounted = self.held - self.accounted;
         let resident = !self.evictable || self.memory.has_room_for(unaccounted) || rows::is_resident(row);
-        self.held += Table::cost(row, value, resident);
-        self.rows.push((RowKey::new(row), Table::clean_cell(value, expires_ms, resident)));
+        if let Some(pages) = self.pages.as_mut().filter(|_| Pages::takes(row)) {
+            self.held += row.len() + value.len();
+            pages.put(row, value, 0);
+        } else {
+            self.held += Table::cost(row, value, resident);
+            self.rows.push((RowKey::new(row), Table::clean_cell(value, expires_ms, resident)));
+        }
         if self.held - self.accounted >= REPORT_EVERY_BYTES {
             self.memory.account(self.accounted, self.held);
             self.accounted = self.held;
@@ -145,7 +166,7 @@ impl<'a> StateBuilder<'a> {
     /// Returns the state, which takes over the reported memory.
     pub(super) fn finish(mut self) -> State {
         State {
-            rows: Table::from_sorted(std::mem::take(&mut self.rows)),
+            rows: Table::from_sorted(std::mem::take(&mut self.rows)).with(self.pages.take()),
             indexes: std::mem::take(&mut self.indexes),
             reported: (std::mem::take(&mut self.accounted), 0),
             ..State::default()

@@ -1,7 +1,7 @@
 //! A replica's shared state: its lock, reads, and the apply path for committed entries. Checkpoints and snapshots run
 //! concurrently and lock it for a few rows at a time.
 
-use super::cells::{Cell, RowKey};
+use super::cells::{Found, RowKey};
 use super::checkpoint::{Position, decode_meta, index_of};
 use super::feed::Feed;
 use super::indexes::MapSize;
@@ -23,6 +23,9 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
+
+/// Other tasks get their turn after an entry with this many rows of pipelines.
+const MANY_ROWS: u32 = 256;
 
 /// Rows with their values, and where to resume.
 type Scanned = (Vec<(Bytes, Bytes)>, Option<Bytes>);
@@ -49,6 +52,8 @@ pub struct ReplicaState {
     pub(crate) closed: AtomicBool,
     /// The replica is stopping: background work is no longer throttled.
     pub(crate) ending: AtomicBool,
+    /// The last entry had [`MANY_ROWS`].
+    pub(crate) has_applied_steps: AtomicBool,
     /// The change feed; the meta group has none.
     feed: OnceLock<Arc<Feed>>,
 }
@@ -100,6 +105,7 @@ impl ReplicaState {
             installing: RwLock::new(()),
             closed: AtomicBool::new(false),
             ending: AtomicBool::new(false),
+            has_applied_steps: AtomicBool::new(false),
             feed: OnceLock::new(),
         });
         loaded.report(&mut loaded.write());
@@ -161,7 +167,7 @@ impl ReplicaState {
     /// # Errors
     /// When the value is not in RAM and cannot be read from the backend.
     pub fn get(&self, row: &[u8]) -> Result<Option<Bytes>> {
-        match self.read().rows.get(row).map(Cell::value) {
+        match self.read().rows.get(row).map(Found::value) {
             None => return Ok(None),
             Some(Some(value)) => return Ok(Some(value)),
             Some(None) => {}
@@ -171,12 +177,12 @@ impl ReplicaState {
 
     /// An existing row's expiry time (0: never); never reads the backend.
     pub fn expiry(&self, row: &[u8]) -> Option<u64> {
-        self.read().rows.get(row).map(|cell| cell.expires_ms)
+        self.read().rows.get(row).map(Found::expires_ms)
     }
 
     /// The length of a row's value; never reads the backend.
     pub fn row_len(&self, row: &[u8]) -> Option<usize> {
-        self.read().rows.get(row).map(Cell::len)
+        self.read().rows.get(row).map(Found::len)
     }
 
     /// A map's size with these rows overlaid, computed atomically.
@@ -188,7 +194,7 @@ impl ReplicaState {
         let state = self.read();
         let mut size = state.indexes.map_size(map);
         for (row, value) in over.filter(|(row, _)| rows::map_of(row) == Some(map)) {
-            let before = state.rows.get(row).map(Cell::len);
+            let before = state.rows.get(row).map(Found::len);
             size = size.with(row.len(), before, value.map(Bytes::len));
         }
         size
@@ -197,14 +203,13 @@ impl ReplicaState {
     /// Up to `limit` rows of a map that follow `after`. Fewer mean that the partition has no more.
     pub(crate) fn rows_after(&self, map: MapId, after: &[u8], limit: usize) -> Vec<Bytes> {
         let state = self.read();
-        let slot_from = |from: &[u8]| {
-            state.rows.range(Bound::Included(from)).next().and_then(|(row, _)| rows::slot_of_row(row.as_slice()))
-        };
+        let slot_from =
+            |from: &[u8]| state.rows.range(Bound::Included(from)).next().and_then(|(row, _)| rows::slot_of_row(row));
         let (mut found, mut slot) = (Vec::new(), slot_from(after));
         while let Some(at) = slot {
             let prefix = rows::map_prefix(at, map, b"");
             let from = if after >= &prefix[..] { Bound::Excluded(after) } else { Bound::Included(&prefix[..]) };
-            let of_slot = state.rows.range(from).map(|(row, _)| row.as_slice());
+            let of_slot = state.rows.range(from).map(|(row, _)| row);
             let of_slot = of_slot.take_while(|row| row.starts_with(&prefix)).take(limit - found.len());
             found.extend(of_slot.map(Bytes::copy_from_slice));
             slot = slot_from(&(at.0 + 1).to_be_bytes()).filter(|_| found.len() < limit);
@@ -255,13 +260,13 @@ impl ReplicaState {
     fn take(&self, prefix: &[u8], from: Bound<&[u8]>, limit: usize) -> Vec<(RowKey, Option<Bytes>)> {
         let state = self.read();
         let range = state.rows.range(from);
-        let range = range.take_while(|(row, _)| row.as_slice().starts_with(prefix)).take(limit);
-        range.map(|(row, cell)| (row.clone(), cell.value())).collect()
+        let range = range.take_while(|(row, _)| row.starts_with(prefix)).take(limit);
+        range.map(|(row, cell)| (RowKey::new(row), cell.value())).collect()
     }
 
     /// The first row at or after `from`.
     pub fn first_from(&self, from: &[u8]) -> Option<Bytes> {
-        self.read().rows.range(Bound::Included(from)).next().map(|(row, _)| row.to_bytes())
+        self.read().rows.range(Bound::Included(from)).next().map(|(row, _)| Bytes::copy_from_slice(row))
     }
 
     /// The rows that start with `prefix`, from `after` (exclusive) on, at most `limit`, with the
@@ -269,8 +274,8 @@ impl ReplicaState {
     pub fn lengths(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, usize)> {
         let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
         let state = self.read();
-        let range = state.rows.range(from).take_while(|(row, _)| row.as_slice().starts_with(prefix));
-        range.take(limit).map(|(row, cell)| (row.to_bytes(), cell.len())).collect()
+        let range = state.rows.range(from).take_while(|(row, _)| row.starts_with(prefix));
+        range.take(limit).map(|(row, cell)| (Bytes::copy_from_slice(row), cell.len())).collect()
     }
 
     /// The deduplication records.
@@ -365,7 +370,8 @@ impl ReplicaState {
             }
             Committed::Payload(payload) => {
                 failpoint::reach("apply-before");
-                let entry = PartitionEntry::decode(payload)?;
+                let entry = PartitionEntry::decode_to_apply(payload)?;
+                self.has_applied_steps.store(entry.0.count >= MANY_ROWS, Relaxed);
                 let mut state = self.write();
                 let took_effect =
                     state.apply(&log_id, entry, self.backend.takes_changes(), self.feed().map(|feed| &**feed));
@@ -421,8 +427,8 @@ impl ReplicaState {
                     next = taken.last().map(|(row, _)| row.to_bytes());
                     break;
                 }
-                bytes += row.as_slice().len() + cell.len();
-                taken.push((row.clone(), cell.peek()));
+                bytes += row.len() + cell.len();
+                taken.push((RowKey::new(row), cell.peek()));
             }
         }
         Ok((self.fill(taken)?, next))

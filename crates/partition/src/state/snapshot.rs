@@ -57,8 +57,8 @@ impl ReplicaState {
                 next = last.map(Bytes::copy_from_slice);
                 break;
             }
-            put_row(&mut out, row.as_slice(), cell.resident()?);
-            (count, last) = (count + 1, Some(row.as_slice()));
+            put_row(&mut out, row, cell.resident()?);
+            (count, last) = (count + 1, Some(row));
         }
         out[1..5].copy_from_slice(&count.to_le_bytes());
         Some(Chunk { rows: out.freeze(), next })
@@ -75,11 +75,15 @@ impl Machine for ReplicaMachine {
     }
 
     fn must_wait(&self) -> bool {
-        self.0.memory().is_stalled()
+        self.0.memory().is_stalled() || self.0.has_applied_steps.load(Ordering::Relaxed)
     }
 
     async fn wait(&self) {
-        self.0.memory().wait_for_memory().await;
+        if self.0.memory().is_stalled() {
+            self.0.memory().wait_for_memory().await
+        } else {
+            tokio::task::yield_now().await
+        }
     }
 
     fn is_followed(&self) -> bool {

@@ -143,8 +143,11 @@ impl Layout {
 
     /// Whether steps begin as soon as there is input. It then comes from clients, which wait to see their writes.
     pub fn is_eager(&self) -> bool {
-        self.follows_maps()
-            && !self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }) && !is_constant(node))
+        self.follows_maps() && !self.polls_sources()
+    }
+
+    pub fn polls_sources(&self) -> bool {
+        self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }) && !is_constant(node))
     }
 
     /// The map that a map sink writes.
@@ -184,6 +187,12 @@ impl Layout {
 
     pub fn commit_interval(&self) -> Duration {
         Duration::from_millis(self.graph.commit_interval_ms)
+    }
+
+    /// The shortest time between two steps or polls. An interval above the default asks for fewer commits, and is kept.
+    pub fn least_interval(&self) -> Duration {
+        let is_kept = self.graph.commit_interval_ms > Graph::default().commit_interval_ms;
+        if is_kept { self.commit_interval() } else { Duration::from_millis(1) }
     }
 }
 

@@ -16,7 +16,7 @@ use super::stored::ProgressRow;
 use super::{cleanup, lock, split};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use keystead_base::clock::{self, Random, Threads, WallClock};
+use keystead_base::clock::{self, Instant, Random, Threads, WallClock};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{NodeId, RunId};
 use keystead_meta::pipelines::{self, CONVERSIONS_VERSION, Capabilities, PipelineRow, PipelineState};
@@ -56,6 +56,7 @@ pub(super) struct Env {
     pub savepoints: SavepointSettings,
     pub gates: Gates,
     pub transfers: Semaphore,
+    started: Instant,
     in_flight: Semaphore,
     /// By launch and node.
     totals: Mutex<BTreeMap<(u64, usize), StageTotals>>,
@@ -116,8 +117,19 @@ impl Runtime {
     ) -> Arc<Self> {
         let (in_flight, transfers) = (Semaphore::new(IN_FLIGHT_BYTES), Semaphore::new(TRANSFERS));
         let (gates, totals, writers, operations, backups, running) = Default::default();
-        let env =
-            Arc::new(Env { cluster, clock, random, threads, savepoints, gates, transfers, in_flight, totals, writers });
+        let env = Arc::new(Env {
+            cluster,
+            clock,
+            random,
+            threads,
+            savepoints,
+            gates,
+            transfers,
+            started: Instant::now(),
+            in_flight,
+            totals,
+            writers,
+        });
         Arc::new_cyclic(|myself| Runtime { env, kinds, myself: myself.clone(), operations, backups, running })
     }
 
@@ -191,9 +203,9 @@ impl Runtime {
         let launched = self.dataflow_of(&pipeline.row).map(|dataflow| {
             let (env, layout) = (self.env.clone(), Arc::new(Layout::new(&pipeline.row, view)));
             let hub = Arc::new(Hub::new(layout.clone(), env.cluster.clone(), env.gates.epoch(&layout)));
-            let (pool, plan) = (Pool::new(env.threads.clone()), Default::default());
+            let (pool, (plan, cached_bytes)) = (Pool::new(env.threads.clone()), Default::default());
             let (revision, restore) = (pipeline.revision, pipeline.row.restore.clone());
-            Arc::new(Launched { env, layout, dataflow, hub, pool, revision, restore, plan })
+            Arc::new(Launched { env, layout, dataflow, hub, pool, cached_bytes, revision, restore, plan })
         });
         if let Err(error) = &launched {
             tracing::warn!(pipeline = pipeline.row.name, %error, "this peer cannot run a pipeline");
@@ -366,5 +378,5 @@ async fn supervise(pipeline: Arc<Launched>, revision: u64) {
             clock::sleep(RETRY_METADATA).await;
         }
     };
-    futures::future::join(pipeline.hub.work(), record).await;
+    futures::future::join(pipeline.hub.work(pipeline.env.started), record).await;
 }

@@ -145,6 +145,10 @@ impl ShardPort {
         self.port.confirm_entries().await
     }
 
+    pub fn requests(&self) -> u64 {
+        self.port.requests()
+    }
+
     pub fn has_ended(&self) -> bool {
         self.port.has_ended()
     }

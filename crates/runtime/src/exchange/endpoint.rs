@@ -4,6 +4,7 @@
 
 use super::inbox::Inbox;
 use super::message::{Message, Promise, Report};
+use super::news::News;
 use super::outgoing::Outgoing;
 use crate::layout::Layout;
 use crate::metrics::Meter;
@@ -59,8 +60,9 @@ pub(crate) struct Endpoint {
     pub start: u64,
     /// Wakes the task that runs the stages.
     pub wake: Arc<Notify>,
-    /// Wakes the sinks after a step.
+    /// Wakes the sinks and subscribers after a step.
     pub stepped: Notify,
+    pub news: Arc<News>,
     /// After a split, a bit for each node whose older output is undelivered, and has no known end.
     pub undelivered: AtomicU64,
     pub unbounded: AtomicU64,
@@ -69,9 +71,9 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    pub fn new(layout: Arc<Layout>, shard: u32, port: ShardPort, start: u64) -> Self {
+    pub fn new(layout: Arc<Layout>, shard: u32, port: ShardPort, start: u64, news: Arc<News>) -> Self {
         let (wake, stepped, undelivered, unbounded, shared) = Default::default();
-        Endpoint { shard, port, start, wake, stepped, undelivered, unbounded, layout, shared }
+        Endpoint { shard, port, start, wake, stepped, news, undelivered, unbounded, layout, shared }
     }
 
     pub fn has_older_output(&self) -> bool {
@@ -88,7 +90,14 @@ impl Endpoint {
 
     /// Works on one sender. Every sender is registered before the endpoint is connected.
     pub fn sender<T: Default>(&self, node: usize, sender: u32, work: impl FnOnce(&mut Outgoing) -> T) -> T {
-        self.shared().senders.get_mut(&(node, sender)).map(|(outgoing, _)| work(outgoing)).unwrap_or_default()
+        let mut shared = self.shared();
+        let Some((outgoing, _)) = shared.senders.get_mut(&(node, sender)) else { return T::default() };
+        let summary = |outgoing: &Outgoing| (outgoing.watermark, outgoing.is_idle, outgoing.has_delivered(u64::MAX));
+        let (before, result) = (summary(outgoing), work(outgoing));
+        if before != summary(outgoing) {
+            self.news.note_change();
+        }
+        result
     }
 
     /// Shows or clears an error that is being retried.
@@ -123,10 +132,16 @@ impl Endpoint {
                     && outgoing.acknowledge(&ack, now, send)
                 {
                     wake.notify_one();
+                    self.news.note_progress();
                 }
             }
             Message::Report(_) => {}
         }
+    }
+
+    /// Whether some batch is in flight.
+    pub(super) fn is_sending(&self) -> bool {
+        self.shared().senders.values().any(|(outgoing, _)| !outgoing.has_delivered(u64::MAX))
     }
 
     /// What this shard promises now.

@@ -4,11 +4,12 @@
 use super::endpoint::Endpoint;
 use super::link::Link;
 use super::message::{Generation, Message, Report};
+use super::news::News;
 use super::promises::Promises;
 use crate::cluster::Cluster;
 use crate::layout::Layout;
 use crate::lock;
-use keystead_base::clock::{self, Instant};
+use keystead_base::clock::Instant;
 use keystead_base::error::Error;
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::NodeId;
@@ -19,8 +20,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Reports that have not changed are repeated at this interval, since frames may be lost.
-const REPEAT_REPORTS: Duration = Duration::from_secs(1);
+/// Reports are repeated every second, since frames may be lost. Without changes or failures it is this many seconds.
+const QUIET_REPEAT_SECONDS: u64 = 4;
+/// The least time between two rounds of reports, for each member. Every peer sends them to all others.
+const REPORT_GAP: Duration = Duration::from_millis(4);
 /// A route that no report has confirmed for this long yields even to a lower term, as after a forced recovery.
 const ROUTE_EXPIRES: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
@@ -48,9 +51,12 @@ struct State {
     local: BTreeMap<u32, (Arc<Endpoint>, Option<Report>)>,
     links: BTreeMap<NodeId, Arc<Link>>,
     promises: Promises,
+    /// When a report last changed or a frame was lost.
+    unsettled: Instant,
 }
 
 pub(crate) struct Hub {
+    pub news: Arc<News>,
     layout: Arc<Layout>,
     cluster: Arc<dyn Cluster>,
     me: NodeId,
@@ -72,11 +78,22 @@ impl Hub {
             local: BTreeMap::new(),
             links: BTreeMap::new(),
             promises: Promises::new(&layout.graph, layout.shards),
+            unsettled: Instant::now(),
         };
         let watermarks = layout.graph.nodes.iter().map(|_| AtomicI64::new(Timestamp::MIN.0)).collect();
         let conclusion = watch::Sender::new(None);
         let delivered = (0..layout.shards).map(|_| AtomicU64::new(0)).collect();
-        Hub { me: cluster.me(), epoch, layout, cluster, state: Mutex::new(state), watermarks, delivered, conclusion }
+        Hub {
+            news: Arc::default(),
+            me: cluster.me(),
+            epoch,
+            layout,
+            cluster,
+            state: Mutex::new(state),
+            watermarks,
+            delivered,
+            conclusion,
+        }
     }
 
     pub fn generation(&self) -> Generation {
@@ -120,6 +137,7 @@ impl Hub {
         }
         self.take_report(&mut state, self.me, &endpoint.report());
         self.route(&mut state, unacknowledged, true);
+        self.news.note_progress();
         Connection { hub: self.clone(), endpoint }
     }
 
@@ -175,7 +193,9 @@ impl Hub {
     }
 
     fn take_report(&self, state: &mut State, node: NodeId, report: &Report) {
-        state.promises.take(report);
+        if state.promises.take(report) && node != self.me {
+            self.news.note_change();
+        }
         let now = Instant::now();
         let Some(route) = state.routes.get_mut(report.shard as usize) else { return };
         self.delivered[report.shard as usize].fetch_or(!report.older, Ordering::AcqRel);
@@ -187,6 +207,7 @@ impl Hub {
             return;
         }
         // A new instance has lost what the old one had queued, and its peer may not know our routes yet.
+        self.news.note_progress();
         let mut resent = Vec::new();
         for (endpoint, last_report) in state.local.values_mut() {
             *last_report = None;
@@ -209,23 +230,37 @@ impl Hub {
         self.conclusion.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }
 
-    /// Exchanges reports and probes silent channels, until it is dropped.
-    pub async fn work(&self) {
+    /// Exchanges reports and probes silent channels, until it is dropped. Repeats are whole seconds after `origin`, so
+    /// that those of all pipelines share packets.
+    pub async fn work(&self, origin: Instant) {
         let period = (self.layout.commit_interval() / 2).clamp(Duration::from_millis(5), Duration::from_millis(100));
         let (mut repeated, mut probed) = (Instant::now(), Instant::now());
+        let mut repeat_at = repeated;
         loop {
-            clock::sleep(period).await;
             let now = Instant::now();
-            let is_due = |last: &mut Instant, every| (now >= *last + every).then(|| *last = now).is_some();
-            let mut state = lock(&self.state);
-            self.publish_reports(&mut state, is_due(&mut repeated, REPEAT_REPORTS));
-            self.advance_watermarks(&state);
-            if is_due(&mut probed, PROBE_EVERY) {
-                self.probe(&mut state, now);
-            }
-            if state.promises.is_finished() && state.local.contains_key(&self.layout.home()) {
-                self.conclude(Conclusion::Finished);
-            }
+            let deadline = {
+                let mut state = lock(&self.state);
+                self.publish_reports(&mut state, now >= repeat_at);
+                self.advance_watermarks(&state);
+                if now >= probed + PROBE_EVERY {
+                    self.probe(&mut state, now);
+                    probed = now;
+                }
+                if state.promises.is_finished() && state.local.contains_key(&self.layout.home()) {
+                    self.conclude(Conclusion::Finished);
+                }
+                if now >= repeat_at {
+                    repeated = now;
+                }
+                let is_quiet = now.saturating_duration_since(state.unsettled).as_secs() >= QUIET_REPEAT_SECONDS;
+                let second = repeated.saturating_duration_since(origin).as_secs() + 1;
+                repeat_at = origin
+                    + Duration::from_secs(second.next_multiple_of(if is_quiet { QUIET_REPEAT_SECONDS } else { 1 }));
+                let is_sending = state.local.values().any(|(endpoint, _)| endpoint.is_sending());
+                if is_sending || !is_quiet { repeat_at.min(probed + PROBE_EVERY) } else { repeat_at }
+            };
+            let gap = (REPORT_GAP * self.cluster.view().members.len() as u32).max(self.layout.least_interval());
+            self.news.wait((gap.min(period), period), deadline).await;
         }
     }
 
@@ -233,7 +268,11 @@ impl Hub {
         let mut reports = Vec::new();
         for (endpoint, last) in state.local.values_mut() {
             let report = endpoint.report();
-            if repeat || last.as_ref() != Some(&report) {
+            let has_changed = last.as_ref() != Some(&report);
+            if has_changed {
+                state.unsettled = Instant::now();
+            }
+            if repeat || has_changed {
                 reports.push(last.insert(report).clone());
             }
         }
@@ -267,6 +306,7 @@ impl Hub {
         }
         self.route(state, probes, true);
         for link in state.links.values().filter(|link| link.take_failure()) {
+            state.unsettled = now;
             let there =
                 (0..).zip(&state.routes).filter(|(_, route)| route.is_some_and(|route| route.node == link.node));
             there.for_each(|(shard, _)| {

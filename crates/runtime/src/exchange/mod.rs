@@ -10,6 +10,7 @@ mod hub;
 mod inbox;
 mod link;
 mod message;
+mod news;
 mod outgoing;
 mod promises;
 #[cfg(test)]

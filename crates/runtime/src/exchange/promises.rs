@@ -52,13 +52,16 @@ impl Promises {
         }
     }
 
-    pub fn take(&mut self, report: &Report) {
+    /// Returns whether the report changes anything.
+    pub fn take(&mut self, report: &Report) -> bool {
         let shard = report.shard as usize;
-        let Some(known) = self.table.get_mut(shard) else { return };
+        let Some(known) = self.table.get_mut(shard) else { return false };
+        let mut is_new = report.done && !std::mem::replace(&mut self.done[shard], true);
         for (known, new) in known.iter_mut().zip(&report.nodes) {
-            *known = Promise { watermark: known.watermark.max(new.watermark), ..*new };
+            let new = Promise { watermark: known.watermark.max(new.watermark), ..*new };
+            is_new |= std::mem::replace(known, new) != new;
         }
-        self.done[shard] |= report.done;
+        is_new
     }
 
     /// By node: a stage's input watermark; for a source, the watermark that its idle splits may assume.

@@ -7,6 +7,7 @@ mod attempt;
 mod follow;
 mod older;
 mod oversized;
+mod pace;
 mod publish;
 mod push;
 mod reader;
@@ -36,6 +37,7 @@ use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Plan;
 use keystead_stream::engine::{Code as NodeCode, Dataflow, Output, Section};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 /// An instance that met a transient error starts again after this time.
@@ -48,6 +50,8 @@ pub(super) struct Launched {
     pub dataflow: Dataflow,
     pub hub: Arc<Hub>,
     pub pool: Pool,
+    /// The memory of its instances' caches.
+    pub cached_bytes: Arc<AtomicUsize>,
     /// The revision of its meta row.
     pub revision: u64,
     pub restore: Option<RestoreRow>,
@@ -89,7 +93,8 @@ pub(super) async fn run(pipeline: Arc<Launched>, shard: u32, port: ShardPort) {
     };
     loop {
         let start = pipeline.env.random.next_u64();
-        let endpoint = Arc::new(Endpoint::new(pipeline.layout.clone(), shard, port.clone(), start));
+        let endpoint =
+            Arc::new(Endpoint::new(pipeline.layout.clone(), shard, port.clone(), start, pipeline.hub.news.clone()));
         let instance = Instance { pipeline: pipeline.clone(), endpoint, gate: gate.clone() };
         let mut connection = None;
         let work = async {
@@ -208,7 +213,9 @@ impl Instance {
     }
 
     async fn commit(&self, commit: Commit) -> Result<()> {
-        self.gate.commit(&self.pipeline.env, self.pipeline.revision, commit).await
+        self.gate.commit(&self.pipeline.env, self.pipeline.revision, commit).await?;
+        self.endpoint.news.note_progress();
+        Ok(())
     }
 
     /// The unacknowledged output that a stage or sink may have in this shard.

@@ -14,6 +14,7 @@ pub(super) fn announce(instance: &Instance, split: &SplitRow) -> bool {
     let undelivered = split.undelivered(&endpoint.port.rows, instance.layout());
     endpoint.unbounded.store(split.unbounded(), Release);
     endpoint.undelivered.store(undelivered, Release);
+    endpoint.news.note_change();
     undelivered != 0
 }
 

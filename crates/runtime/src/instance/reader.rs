@@ -9,6 +9,7 @@ use crate::exchange::Outgoing;
 use crate::stored::{ProgressRow, load_seen};
 use keystead_base::clock::{self, Instant, WallClock};
 use keystead_base::error::Result;
+use keystead_base::flow::Backoff;
 use keystead_base::planted::{Bug, planted};
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::{Code, Output, Read, Reader, Role, Section, contain, event_end};
@@ -96,6 +97,8 @@ impl<'a> Split<'a> {
         let (mut batches, mut backoff, mut last_event) = (0, RETRY, Instant::now());
         // Measured at the last read that found nothing: a split that waits for its receivers is not idle.
         let mut quiet_for = None;
+        let first_pauses = Backoff::new(layout.least_interval(), layout.commit_interval());
+        let mut pauses = first_pauses;
         while !self.committed.ended {
             self.settle(|split| split.outgoing(|outgoing| outgoing.usage() < 1.0)).await?;
             self.wait_while_held().await?;
@@ -128,7 +131,7 @@ impl<'a> Split<'a> {
             let has_events = after.events_in > before.0;
             quiet_for = (!has_events).then(|| last_event.elapsed());
             if has_events {
-                last_event = Instant::now();
+                (last_event, pauses) = (Instant::now(), first_pauses);
             } else if after.watermark > before.1 {
                 // The watermark follows the clock or other splits, and a new leader may be reading already.
                 instance.endpoint.port.confirm().await?;
@@ -148,7 +151,7 @@ impl<'a> Split<'a> {
                 instance.pipeline.hub.send(messages);
             }
             match read {
-                Read::Pending => clock::sleep(layout.commit_interval()).await,
+                Read::Pending => clock::sleep(pauses.next_delay()).await,
                 Read::Commit | Read::End => {
                     self.settle(|split| split.in_flight.is_empty()).await?;
                     self.commit().await?;
@@ -157,6 +160,7 @@ impl<'a> Split<'a> {
             }
         }
         self.outgoing(|outgoing| outgoing.watermark = Timestamp::MAX);
+        instance.endpoint.news.note_progress();
         Ok(())
     }
 

@@ -27,9 +27,13 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
     while instance.pipeline.restore.is_some() && progress.batches == 0 && !instance.pipeline.hub.knows_all_shards() {
         clock::sleep(layout.commit_interval()).await;
     }
+    // Steps may be a millisecond apart, which is too often for a file or another system's transaction.
+    let (spacing, mut earliest) =
+        (if layout.polls_sources() { layout.commit_interval() } else { Duration::ZERO }, Instant::now());
     loop {
         if progress.sealed.is_none() {
-            wait_for_batch(instance, node).await;
+            wait_for_batch(instance, node, earliest).await;
+            earliest = Instant::now() + spacing;
         }
         let mut batch = OutboxRow::load(&instance.endpoint.port.rows, layout.outbox(node), 0, usize::MAX)?;
         batch.retain(|row| progress.sealed.is_none_or(|sealed| row.end <= sealed));
@@ -76,7 +80,7 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
 }
 
 /// Waits until the output has lingered long enough, is large, is the last, or is awaited.
-async fn wait_for_batch(instance: &Instance, node: usize) {
+async fn wait_for_batch(instance: &Instance, node: usize, earliest: Instant) {
     let (layout, endpoint) = (instance.layout(), &instance.endpoint);
     let linger = if let Role::Sink { linger_ms } = layout.graph.nodes[node].role { linger_ms } else { 0 };
     let senders: Vec<usize> = layout.graph.inputs(node).map(|edge| layout.graph.edges[edge].from).collect();
@@ -94,7 +98,7 @@ async fn wait_for_batch(instance: &Instance, node: usize) {
             return;
         }
         let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(linger.min(u32::MAX.into())));
-        if clock::timeout_at(due, stepped).await.is_err() {
+        if clock::timeout_at(due.max(earliest), stepped).await.is_err() {
             return;
         }
     }

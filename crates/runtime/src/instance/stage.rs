@@ -31,6 +31,8 @@ use std::time::Duration;
 /// The items of one step: at first, and at most. In between the limit follows the size and duration of the steps.
 pub(super) const FIRST_LIMIT: usize = 1_024;
 const MAX_LIMIT: usize = 16_384;
+/// The goal for a step's rows does not take the limit below this.
+const LEAST_PACED_LIMIT: u64 = 64;
 /// A map sink's writes pass through the executor, which serves nothing else meanwhile.
 const MAP_SINK_LIMIT: usize = 1_024;
 /// A larger step is undone and halved.
@@ -60,6 +62,8 @@ pub(super) struct RunningStage {
     /// A step ends after this many items, or this much output.
     pub limit: usize,
     pub output_bytes: usize,
+    /// The limit follows this goal for the rows that a step writes.
+    pub rows: u32,
     /// Its last step left work that was due.
     pub is_behind: bool,
 }
@@ -108,6 +112,10 @@ impl RunningStage {
                 Ok(()) if bytes <= STEP_BYTES || pass.items <= 1 && bytes <= ITEM_BYTES => {
                     let done = (pass, io.writes, io.late);
                     self.adapt_limit(done.0.items, bytes, began);
+                    let fitting = (done.0.items as u64 * u64::from(self.rows)).checked_div(done.1.count().into());
+                    if let Some(fitting @ 1..) = fitting {
+                        self.limit = fitting.max(LEAST_PACED_LIMIT).min(self.limit as u64) as usize;
+                    }
                     break done;
                 }
                 Ok(()) => {

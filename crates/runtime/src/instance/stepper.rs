@@ -2,6 +2,7 @@
 
 use super::follow::MapReader;
 use super::oversized::Oversized;
+use super::pace::Pace;
 use super::stage::{Effects, FIRST_LIMIT, MapSink, RunningStage};
 use super::{Instance, RETRY, Stop};
 use crate::errors::cut;
@@ -21,13 +22,14 @@ use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Shards, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Delivered outbox rows are deleted by the next step, or by a commit of their own after this time.
 const TRIM_AFTER: Duration = Duration::from_secs(1);
 /// Further stages wait for the next step when a commit has this size.
 const COMMIT_BYTES: usize = 1 << 20;
-/// The cache budget of one pipeline across all shards, on a peer without a memory limit.
+/// The cache budget of one pipeline on a peer without a memory limit.
 const CACHE_BYTES: usize = 512 << 20;
 /// The wall clock is read again after this time, since it may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
@@ -52,7 +54,7 @@ impl Schedule {
 
 /// What a stage needs next.
 enum Need {
-    /// A step, immediately or at the end of the commit interval.
+    /// A step, immediately or when its pace allows.
     Step { is_urgent: bool },
     /// Only its watermark moves, to this time. That takes no log entry.
     Promise(Timestamp),
@@ -67,6 +69,7 @@ pub(super) struct Stepper<'a> {
     schedules: Vec<Schedule>,
     /// Deletes of delivered outbox rows, and since when they wait.
     trims: Option<(Writes, Instant)>,
+    pace: Pace,
     next_step: Instant,
     /// Rotates, so that every stage comes first in some step.
     first: usize,
@@ -77,11 +80,23 @@ pub(super) struct Stepper<'a> {
 struct Account {
     memory: Arc<Memory>,
     bytes: usize,
+    /// The caches of the pipeline on this peer, and this instance's part of them.
+    all_cached: Arc<AtomicUsize>,
+    cached: usize,
+}
+
+impl Account {
+    /// Returns the size of all caches.
+    fn set_cached(&mut self, bytes: usize) -> usize {
+        let change = bytes.wrapping_sub(std::mem::replace(&mut self.cached, bytes));
+        self.all_cached.fetch_add(change, Relaxed).wrapping_add(change)
+    }
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
         self.memory.account(self.bytes, 0);
+        self.set_cached(0);
     }
 }
 
@@ -98,8 +113,14 @@ impl<'a> Stepper<'a> {
         }
         let now = Instant::now();
         let schedules = stages.iter().map(|_| Schedule::new(Some(now))).collect();
-        let account = Account { memory: host.rows.memory().clone(), bytes: 0 };
-        Ok(Stepper { instance, host, stages, schedules, trims: None, next_step: now, first: 0, account })
+        let account = Account {
+            memory: host.rows.memory().clone(),
+            bytes: 0,
+            all_cached: instance.pipeline.cached_bytes.clone(),
+            cached: 0,
+        };
+        let pace = Pace::new(layout.least_interval()..=layout.commit_interval(), endpoint.port.requests());
+        Ok(Stepper { instance, host, stages, schedules, trims: None, pace, next_step: now, first: 0, account })
     }
 
     pub async fn work(mut self) -> Result<(), Stop> {
@@ -195,26 +216,41 @@ impl<'a> Stepper<'a> {
         if watermark > if stage.is_source() { stage.floor } else { stage.stage.watermark() } {
             return Need::Promise(watermark);
         }
+        let follows_clock =
+            matches!(stage.layout.graph.nodes[stage.node].role, Role::Push { ingestion_time: true, .. });
         match timer {
             _ if stage.reader.as_ref().is_some_and(MapReader::watches_clock) => Need::Wait(interval),
-            _ if stage.is_push() && !stage.progress.ended => Need::Wait(interval.max(Duration::from_millis(100))),
+            _ if follows_clock && !stage.progress.ended => Need::Wait(interval.max(Duration::from_millis(100))),
+            _ if stage.is_source() => {
+                Need::Wait(self.idle_in(at, now).filter(|wait| !wait.is_zero()).unwrap_or(LONGEST_SLEEP))
+            }
             Some(time) => Need::Wait(Duration::from_millis(time.0.abs_diff(self.host.now.0))),
             None => Need::Wait(LONGEST_SLEEP),
         }
+    }
+
+    /// The time until a source with an idle timeout counts as idle.
+    fn idle_in(&self, at: usize, now: Instant) -> Option<Duration> {
+        let after_ms = match &self.instance.layout().graph.nodes[self.stages[at].node].role {
+            Role::Push { idle_after_ms, .. } => *idle_after_ms,
+            Role::Follow(follow) => follow.idle_after_ms,
+            _ => None,
+        };
+        let quiet_for =
+            self.schedules[at].last_event.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
+        Some(Duration::from_millis(after_ms?).saturating_sub(quiet_for))
     }
 
     /// The watermark that a stage may assume now.
     fn next_watermark(&self, at: usize, now: Instant) -> Timestamp {
         let stage = &self.stages[at];
         let announced = self.instance.pipeline.hub.watermark(stage.node);
-        let (idle_after_ms, ingestion_time) = match &stage.layout.graph.nodes[stage.node].role {
-            Role::Push { idle_after_ms, ingestion_time } => (*idle_after_ms, *ingestion_time),
-            Role::Follow(follow) => (follow.idle_after_ms, false),
+        let ingestion_time = match &stage.layout.graph.nodes[stage.node].role {
+            Role::Push { ingestion_time, .. } => *ingestion_time,
+            Role::Follow(_) => false,
             _ => return announced.max(stage.stage.watermark()),
         };
-        let quiet_for =
-            self.schedules[at].last_event.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
-        let is_idle = idle_after_ms.is_some_and(|ms| quiet_for >= Duration::from_millis(ms));
+        let is_idle = self.idle_in(at, now) == Some(Duration::ZERO);
         self.instance.endpoint.sender(stage.node, stage.sender, |outgoing| outgoing.is_idle = is_idle);
         if let Some(reader) = &stage.reader {
             return reader.quiet_watermark(self.host.now);
@@ -261,7 +297,13 @@ impl<'a> Stepper<'a> {
 
     async fn step(&mut self, mut ready: Vec<usize>) -> Result<(), Stop> {
         let instance = self.instance;
-        self.next_step = Instant::now() + instance.layout().commit_interval();
+        let began = Instant::now();
+        // The clients of an eager pipeline wait for its steps.
+        let rows = if instance.layout().is_eager() {
+            u32::MAX
+        } else {
+            self.pace.rows(instance.endpoint.port.requests(), began)
+        };
         self.first += 1;
         let rotation = self.first % ready.len().max(1);
         ready.rotate_left(rotation);
@@ -273,8 +315,8 @@ impl<'a> Stepper<'a> {
             let (mut commit, mut results) = (Commit::default(), Vec::new());
             for (at, watermark) in ready {
                 let stage = &mut stages[at];
-                stage.is_behind = true;
-                if commit.writes.as_bytes().len() >= COMMIT_BYTES {
+                (stage.is_behind, stage.rows) = (true, rows);
+                if commit.writes.as_bytes().len() >= COMMIT_BYTES || commit.writes.count() > rows / 2 {
                     continue;
                 }
                 // Taken only now, so that input that arrived while the step waited for a thread is included.
@@ -322,6 +364,8 @@ impl<'a> Stepper<'a> {
             }
         }
         instance.endpoint.stepped.notify_waiters();
+        instance.endpoint.news.note_progress();
+        self.next_step = began + self.pace.gap_after(began.elapsed());
         self.limit_caches();
         Ok(())
     }
@@ -358,16 +402,17 @@ impl<'a> Stepper<'a> {
     }
 
     fn limit_caches(&mut self) {
-        let memory = &self.account.memory;
-        let total = memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
+        let total = self.account.memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        while cached(&self.stages) > total / self.instance.layout().shards as usize
+        // A shard with hot keys may use what the others leave.
+        while self.account.set_cached(cached(&self.stages)) > total
+            && self.account.cached > total / self.instance.layout().shards as usize
             && let Some(largest) = self.stages.iter_mut().max_by_key(|stage| stage.stage.cached_bytes())
         {
             largest.stage.drop_caches();
         }
         let bytes = cached(&self.stages) + self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum::<usize>();
-        memory.account(std::mem::replace(&mut self.account.bytes, bytes), bytes);
+        self.account.memory.account(std::mem::replace(&mut self.account.bytes, bytes), bytes);
     }
 }
 
@@ -428,6 +473,7 @@ async fn load_stage(
         pushes,
         limit,
         output_bytes,
+        rows: u32::MAX,
         is_behind: false,
     };
     if stage.is_source() && !stage.reader.as_ref().is_some_and(MapReader::holds_watermark) {

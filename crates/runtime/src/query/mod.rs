@@ -23,7 +23,7 @@ use super::service::Push;
 use crate::shard::ShardPort;
 use crate::split::{check_fit, splitting};
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, select_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
@@ -80,6 +80,12 @@ enum Request {
         goal: flush::Goal,
     },
     Split,
+    /// Waits for a subscription's outputs from a position on. The first shard to answer does so for its whole query.
+    /// Version 0.1.1 refuses it.
+    Await {
+        node: usize,
+        from: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,6 +112,7 @@ enum Answer {
     /// With the node's output watermark.
     Drained(keystead_stream::Timestamp),
     Split(split::SplitState),
+    Awaited,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -258,6 +265,7 @@ impl Runtime {
             return Err(splitting());
         }
         let (row, layout, budget) = (&row, &layout, &AtomicUsize::new(PAGE_BYTES));
+        let needs_one = matches!(query.requests[..], [(_, Request::Await { .. }), ..]);
         let answers = query.requests.into_iter().map(|(shard, request)| async move {
             let at = || format!("partition {}", cluster.partition_of(layout.slots(shard)));
             let Some(port) = cluster.shard(layout, shard) else {
@@ -275,7 +283,7 @@ impl Runtime {
             };
             clock::timeout_at(until, leader.answer(request, budget)).await.unwrap_or(Err(late))
         });
-        Ok(join_all(answers).await)
+        Ok(if needs_one { vec![select_all(answers.map(Box::pin)).await.0] } else { join_all(answers).await })
     }
 }
 
@@ -303,6 +311,7 @@ impl Leader<'_> {
             Request::Push { node, push } if node < nodes => self.push(node, push).await,
             Request::Read { node, from, is_final } if node < nodes => self.read(node, from, is_final, budget).await,
             Request::Acknowledge { node, next } if node < nodes => self.acknowledge(node, next).await,
+            Request::Await { node, from } if node < nodes => self.await_output(node, from).await,
             _ => Err(unexpected()),
         }
     }

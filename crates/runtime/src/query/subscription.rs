@@ -3,13 +3,15 @@
 //! A token is: version (1) | launch | node | per shard: 0 if it has not been read, else 1 + the position at which
 //! reading continues; all as varints. A token from before a split lacks the new parts.
 
-use super::{Answer, Leader, Request, find_node, unexpected};
+use super::{Answer, Leader, Query, Request, find_node, unexpected};
 use crate::control::no_such_pipeline;
 use crate::errors::coded;
+use crate::layout::slots_of;
 use crate::runtime::Runtime;
 use crate::split::SplitRow;
 use crate::stored::{OutboxRow, ProgressRow};
 use bytes::Bytes;
+use futures::future::select_all;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
@@ -17,12 +19,13 @@ use keystead_meta::pipelines::{PipelineRow, PipelineState};
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::{Cursor, Role, Shards, varint};
 use keystead_wire::report::{Output, OutputPage};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 const VERSION: u8 = 1;
-/// A poll that finds nothing asks again after a pause that doubles up to the longest.
+/// A poll that finds nothing waits this long at the leaders. If it cannot, it pauses, twice as long each time.
+const AWAIT_FOR: Duration = Duration::from_millis(200);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(80);
 /// A page takes no further shard at this size, so that it stays below gRPC's usual limit of 4 MiB.
@@ -86,8 +89,9 @@ impl Runtime {
             return Ok(OutputPage::new(Vec::new(), token.encode(), false));
         }
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut views = self.env.cluster.watch_view();
         loop {
-            let view = self.env.cluster.view();
+            let view = views.borrow_and_update().clone();
             let now = view.extensions.pipelines.get(&row.name).filter(|each| each.row.launch == row.launch);
             let is_final = now.ok_or_else(|| no_such_pipeline(&row.name))?.row.state == PipelineState::Finished;
             let (outputs, is_complete) = self.read_once(row, &mut token, is_final).await?;
@@ -96,8 +100,32 @@ impl Runtime {
             if is_last || !outputs.is_empty() || Instant::now() + pause >= until {
                 return Ok(OutputPage::new(outputs, token.encode(), is_last));
             }
-            clock::sleep(pause).await;
+            let next_poll = Instant::now() + pause;
+            let has_news = is_complete
+                && tokio::select! {
+                    biased;
+                    changed = views.changed() => changed.is_ok(),
+                    awaited = clock::timeout_at(until - pause, self.await_output(row, &token)) => matches!(awaited, Ok(Some(()))),
+                };
+            if !has_news {
+                clock::sleep_until(next_poll).await;
+            }
         }
+    }
+
+    /// Waits until some shard has outputs after the token. `None` after [`AWAIT_FOR`], or if a leader cannot tell.
+    async fn await_output(&self, row: &PipelineRow, token: &Token) -> Option<()> {
+        let (cluster, shards, mut by_peer) = (&self.env.cluster, self.shards_of(row), BTreeMap::<_, Vec<_>>::new());
+        for shard in 0..shards.count() {
+            let request = Request::Await { node: token.node, from: (*token.next.get(shard as usize)?)? };
+            let leader = cluster.leader(cluster.partition_of(slots_of(&shards, shard)))?;
+            by_peer.entry(leader).or_default().push((shard, request));
+        }
+        let (launch, shards, timeout_ms) = (row.launch, Some(shards.count()), AWAIT_FOR.as_millis() as u64);
+        let call = |(node, requests)| {
+            Box::pin(self.call(node, Query { name: row.name.clone(), launch, shards, timeout_ms, requests }))
+        };
+        select_all(by_peer.into_iter().map(call)).await.0.ok()?.pop()?.ok().map(drop)
     }
 
     /// Asks every shard once, and says whether all have answered with all that they have.
@@ -159,6 +187,17 @@ fn could_overtake(shards: &Shards, shard: u32, past: &BTreeSet<u32>) -> bool {
 }
 
 impl Leader<'_> {
+    pub(super) async fn await_output(&self, node: usize, from: u64) -> Result<Answer> {
+        let endpoint = self.endpoint().ok_or_else(|| Error::new(Code::NotReady, "the pipeline does not run here"))?;
+        loop {
+            let stepped = endpoint.stepped.notified();
+            if OutboxRow::first_end(&self.port.rows, self.layout.outbox(node), from).is_some() {
+                return Ok(Answer::Awaited);
+            }
+            stepped.await;
+        }
+    }
+
     /// Committed outputs are valid from any replica. Only "there are no more" needs a leadership check.
     pub(super) async fn read(
         &self,

@@ -104,7 +104,7 @@ impl MapReader {
 
     /// Whether that may change with time alone.
     pub fn watches_clock(&self) -> bool {
-        self.heard.is_some() || self.spec.clock_lag_ms.or(self.spec.idle_after_ms).is_some()
+        self.heard.is_some() || self.spec.clock_lag_ms.is_some()
     }
 }
 

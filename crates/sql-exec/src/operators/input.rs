@@ -130,6 +130,12 @@ pub(super) fn decode(encoded: &[u8], capacity: usize) -> Result<Row> {
     Ok(row)
 }
 
+/// Decodes a row into one whose memory is used again.
+#[inline]
+pub(super) fn decode_into(encoded: &[u8], row: &mut Row) -> Result<()> {
+    codec::load_columns(encoded, row, 0..usize::MAX).map(|end| row.truncate(end))
+}
+
 /// Replaces `out` with bytes that compare as the rows do.
 #[inline]
 pub(super) fn put_order(out: &mut Vec<u8>, order: &[SortKey], row: &[Value]) {

@@ -25,7 +25,7 @@ use crate::functions::Functions;
 use crate::plan::{AssignWindows, Op, Plan, Window};
 pub(crate) use group::view as group_view;
 pub use input::adds;
-use input::{Input, decode, put_order, reject, unsupported, window_bound};
+use input::{Input, decode, decode_into, put_order, reject, unsupported, window_bound};
 use keystead_stream::engine::{Context, Kind, Scope, Timer};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;

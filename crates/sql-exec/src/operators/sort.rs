@@ -39,7 +39,7 @@ impl KeyState for Queue {
     }
 
     fn bytes(&self) -> usize {
-        self.waiting.rows.bytes()
+        self.waiting.bytes()
     }
 }
 

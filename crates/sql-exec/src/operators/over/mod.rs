@@ -7,7 +7,7 @@ pub(super) use convert::conversion;
 use super::calls::{Calls, Delta};
 use super::running::Running;
 use super::state::{Buffer, Key, KeyState, Keyed, Piece, Place, damaged, take_count, take_key, take_signed, time_of};
-use super::{Built, Change, Changes, Input, RowOperator, decode, reject};
+use super::{Built, Change, Changes, Input, RowOperator, decode_into, reject};
 use crate::data::{Row, SqlType, Value, codec};
 use crate::functions::Functions;
 use crate::plan::{Aggregate, Frame, Over};
@@ -77,6 +77,7 @@ pub(super) fn build(over: &Over, input: &Input, functions: &Functions) -> Result
         shape: shape.clone(),
         partitions: Keyed::new(ttl_ms),
         scratch: Vec::new(),
+        leaving: Row::new(),
     })
 }
 
@@ -101,7 +102,7 @@ struct Partition {
     running: Running,
     /// The time of the last row that entered.
     latest: i64,
-    /// For a `RANGE` frame: the key of the last waiting row that entered. Rows of one time enter before any is emitted.
+    /// For a `RANGE` frame: the waiting rows up to this key have entered. Rows of one time enter before any is emitted.
     entered: Key,
     emitted: u64,
     has_cleanup: bool,
@@ -150,7 +151,7 @@ impl KeyState for Partition {
 
     fn bytes(&self) -> usize {
         let history = self.history.iter().map(|values| values.capacity() * size_of::<Value>());
-        self.waiting.rows.bytes() + self.frame.rows.bytes() + self.running.bytes() + history.sum::<usize>()
+        self.waiting.bytes() + self.frame.bytes() + self.running.bytes() + history.sum::<usize>()
     }
 
     fn is_waiting(&self) -> bool {
@@ -165,6 +166,8 @@ struct Work<'a, 'b> {
     cx: &'a mut Context<'b>,
     scope: Scope<'a>,
     scratch: &'a mut Vec<u8>,
+    /// Space for a row that leaves the frame.
+    leaving: &'a mut Row,
     piece: Piece,
 }
 
@@ -177,13 +180,17 @@ impl Work<'_, '_> {
                 break;
             }
             let has_peers = matches!(self.shape.frame, Frame::Range(_));
-            if has_peers && self.enter_peer(time)? {
+            // The only waiting row has no peer to wait for.
+            let enters = !has_peers || self.partition.waiting.len() == 1 && time > self.partition.latest;
+            let mut row = out.spare.pop().unwrap_or_else(|| Row::with_capacity(width));
+            if !enters && self.enter_peer(time, &mut row)? {
+                out.spare.push(row);
                 continue;
             }
             let encoded = self.partition.waiting.pop(self.cx)?;
             self.piece.count(&encoded);
-            let mut row = decode(&encoded, width)?;
-            if !has_peers {
+            decode_into(&encoded, &mut row)?;
+            if enters {
                 self.enter(time, &row)?;
             }
             match self.complete(&mut row) {
@@ -195,15 +202,18 @@ impl Work<'_, '_> {
     }
 
     /// Enters the next waiting row of this time, if one is left.
-    fn enter_peer(&mut self, time: i64) -> Result<bool> {
+    fn enter_peer(&mut self, time: i64, row: &mut Row) -> Result<bool> {
         let mut from = Key::from_slice(&self.partition.entered);
         from.push(0);
-        let next = self.partition.waiting.rows.seek(self.cx, &from)?;
-        let Some((key, encoded)) = next.filter(|(key, _)| time_of(key) == time) else { return Ok(false) };
-        self.piece.count(encoded);
-        let row = decode(encoded, self.shape.is_read.len())?;
-        self.partition.entered = Key::from_slice(key);
-        self.enter(time, &row).map(|()| true)
+        let next = self.partition.waiting.seek(self.cx, &from, |key, encoded| {
+            (time_of(key) == time).then(|| {
+                self.piece.count(encoded);
+                decode_into(encoded, row).map(|()| Key::from_slice(key))
+            })
+        })?;
+        let Some(key) = next.flatten() else { return Ok(false) };
+        self.partition.entered = key?;
+        self.enter(time, row).map(|()| true)
     }
 
     /// Retracts the rows that are outside the frame of a row at `time`. `false` if the piece is full.
@@ -222,7 +232,8 @@ impl Work<'_, '_> {
             }
             let encoded = frame.pop(self.cx)?;
             self.piece.count(&encoded);
-            let delta = Delta { row: &decode(&encoded, self.shape.is_read.len())?, adds: false };
+            decode_into(&encoded, self.leaving)?;
+            let delta = Delta { row: self.leaving, adds: false };
             let is_converted = delta.row.len() > self.shape.is_read.len();
             let calls = if is_converted { &self.shape.converted } else { &self.shape.calls };
             self.partition.running.update(calls, self.cx, delta, self.scratch)?;
@@ -238,7 +249,7 @@ impl Work<'_, '_> {
             for (value, is_read) in row.iter().zip(&self.shape.is_read) {
                 codec::put_value(self.scratch, if *is_read { value } else { &Value::Null });
             }
-            self.partition.frame.push(time, &[], self.scratch);
+            self.partition.frame.push(self.cx, time, &[], self.scratch)?;
         }
         if !self.partition.has_cleanup {
             self.schedule_cleanup();
@@ -305,12 +316,21 @@ struct Frames {
     shape: Arc<Shape>,
     partitions: Keyed<Partition>,
     scratch: Vec<u8>,
+    leaving: Row,
 }
 
 impl Frames {
     fn work<'a, 'b>(&'a mut self, cx: &'a mut Context<'b>, scope: Scope<'a>) -> Result<Work<'a, 'b>> {
         let partition = self.partitions.entry(&self.shape, cx, scope, &[])?;
-        Ok(Work { shape: &self.shape, partition, cx, scope, scratch: &mut self.scratch, piece: Piece::default() })
+        Ok(Work {
+            shape: &self.shape,
+            partition,
+            cx,
+            scope,
+            scratch: &mut self.scratch,
+            leaving: &mut self.leaving,
+            piece: Piece::default(),
+        })
     }
 }
 

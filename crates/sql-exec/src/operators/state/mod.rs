@@ -7,6 +7,7 @@ mod buffer;
 mod expiry;
 mod keyed;
 mod map;
+mod queue;
 mod seen;
 mod sorted;
 

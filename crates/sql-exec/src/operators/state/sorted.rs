@@ -255,7 +255,8 @@ impl<V: Stored> Sorted<V> {
         Ok(next)
     }
 
-    fn adopt(&mut self, key: &[u8], value: Bytes) -> Result<()> {
+    /// Takes note of a committed row.
+    pub(super) fn adopt(&mut self, key: &[u8], value: Bytes) -> Result<()> {
         if self.step.as_ref().is_none_or(|step| step.removed.get(key).is_none()) && self.live.get(key).is_none() {
             let size = key.len() + value.len();
             let entry = Entry { value: V::decode(value)?, size: size as u32, is_committed: true, is_changed: false };

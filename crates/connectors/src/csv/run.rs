@@ -2,6 +2,7 @@
 
 use super::Dialect;
 use std::ops::Range;
+use wide::u8x16;
 
 const BLOCK: usize = 64;
 
@@ -30,7 +31,7 @@ impl Run {
         self.records.clear();
         let text = &text[..text.len().min(u32::MAX as usize)];
         let special = [dialect.delimiter, dialect.quote.unwrap_or(b'\n'), dialect.escape.unwrap_or(b'\n')];
-        let mut marks = Marks { text, special, next_block: 0, bits: 0 };
+        let mut marks = Marks { text, special: special.map(u8x16::splat), next_block: 0, bits: 0 };
         let (mut record, mut start) = (0, 0);
         while let Some(mut end) = marks.next() {
             let mut cell = (start as u32, end as u32);
@@ -78,7 +79,7 @@ impl Run {
 /// The positions of line breaks and of the special bytes.
 struct Marks<'a> {
     text: &'a [u8],
-    special: [u8; 3],
+    special: [u8x16; 3],
     next_block: usize,
     /// What is left of the block before.
     bits: u64,
@@ -92,11 +93,11 @@ impl Iterator for Marks<'_> {
         while self.bits == 0 {
             let rest = self.text.get(self.next_block..)?;
             self.bits = match rest.first_chunk() {
-                Some(block) => mask(block, self.special),
+                Some(block) => mask(block, &self.special),
                 None => {
                     let mut block = [0; BLOCK];
                     block[..rest.len()].copy_from_slice(rest);
-                    mask(&block, self.special) & ((1 << rest.len()) - 1)
+                    mask(&block, &self.special) & ((1 << rest.len()) - 1)
                 }
             };
             self.next_block += BLOCK;
@@ -107,14 +108,13 @@ impl Iterator for Marks<'_> {
     }
 }
 
-/// A bit for each mark. The comparisons become vector instructions, and a product gathers eight of their results.
-#[inline(never)]
-fn mask(block: &[u8; BLOCK], [a, b, c]: [u8; 3]) -> u64 {
-    let mut flags = [0; BLOCK];
-    for (flag, byte) in flags.iter_mut().zip(*block) {
-        *flag = u8::from((byte == a) | (byte == b) | (byte == c) | (byte == b'\r') | (byte == b'\n'));
-    }
-    // Otherwise the compiler merges the two loops into one over single bytes.
-    let words = std::hint::black_box(&flags).as_chunks::<8>().0.iter().rev();
-    words.fold(0, |bits, word| bits << 8 | u64::from_le_bytes(*word).wrapping_mul(0x0102_0408_1020_4080) >> 56)
+/// A bit for each mark.
+#[inline]
+fn mask(block: &[u8; BLOCK], special: &[u8x16; 3]) -> u64 {
+    let ([a, b, c], cr, lf) = (*special, u8x16::splat(b'\r'), u8x16::splat(b'\n'));
+    block.as_chunks().0.iter().rev().fold(0, |bits, bytes| {
+        let bytes = u8x16::new(*bytes);
+        let marks = bytes.simd_eq(a) | bytes.simd_eq(b) | bytes.simd_eq(c) | bytes.simd_eq(cr) | bytes.simd_eq(lf);
+        bits << 16 | u64::from(marks.to_bitmask())
+    })
 }

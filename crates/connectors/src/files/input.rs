@@ -105,8 +105,10 @@ impl Input {
         if self.at_end {
             return Ok(false);
         }
-        self.buffer.drain(..self.start);
-        self.start = 0;
+        // A reader that decodes ahead keeps a large window, which is not worth moving for each chunk.
+        if self.start >= 4 * self.window().len() {
+            self.buffer.drain(..std::mem::take(&mut self.start));
+        }
         self.buffer.reserve(CHUNK_BYTES);
         let count = (&mut self.text).take(CHUNK_BYTES as u64).read_to_end(&mut self.buffer)?;
         self.at_end = count < CHUNK_BYTES;

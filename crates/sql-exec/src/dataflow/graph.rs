@@ -327,7 +327,11 @@ impl Builder<'_> {
                         steps = vec![Step::Edge(Edge::new(port, Key::Columns(Vec::new())))];
                     }
                     self.code[at] = match (&node.op, table) {
-                        (Op::Scan(scan), Some(table)) => source::scan(table, self.program(scan, &node.columns, steps)?),
+                        (Op::Scan(scan), Some(table)) => source::scan(
+                            table,
+                            self.program(scan, &node.columns, steps)?,
+                            volatile::is_in_steps(self.plan),
+                        ),
                         (Op::Scan(scan), None) => follow::code(scan, self.program(scan, &node.columns, steps)?)?,
                         (Op::Values(rows), _) => {
                             let rows = rows.iter().map(|row| self.projection(row, &[], &node.columns));

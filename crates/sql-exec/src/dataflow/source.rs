@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 /// A batch that needs more memory is evaluated row by row.
 const BATCH_BYTES: usize = 32 << 20;
+/// A batch that needs more memory is not evaluated ahead.
+const AHEAD_BYTES: usize = 8 << 20;
 
 /// A scan's event time.
 #[derive(Clone)]
@@ -57,9 +59,16 @@ pub(super) struct Program {
     pub(super) steps: Vec<Step>,
 }
 
-pub(super) fn scan(source: crate::tables::Source, program: Program) -> Code {
+pub(super) fn scan(source: crate::tables::Source, program: Program, reads_clock: bool) -> Code {
+    let shared = Arc::new(program);
     Code::Source(Arc::new(move |split, checkpoint| {
-        let (table, program) = ((source.open)(split, checkpoint)?, program.clone());
+        let (mut table, program) = ((source.open)(split, checkpoint)?, Program::clone(&shared));
+        if !reads_clock {
+            let shared = shared.clone();
+            table.prepare_with(Arc::new(move |batch| {
+                Some(Box::new(Budget::new(AHEAD_BYTES).run(|| shared.evaluate(batch))?))
+            }));
+        }
         Ok(Box::new(ScanReader { table, program, batch: None, taken: 0, row: Row::new() }))
     }))
 }
@@ -187,8 +196,12 @@ impl Reader for ScanReader {
                 Next::Event(batch) if batch.rows.num_rows() == 0 => return Ok(Read::Pending),
                 Next::Event(batch) => {
                     let by_row = || Cells::all(batch.rows.columns()).map(Form::Rows);
-                    let form =
-                        Budget::new(BATCH_BYTES).run(|| self.program.evaluate(&batch)).map_or_else(by_row, Ok)?;
+                    let form = match self.table.take_prepared().and_then(|form| form.downcast().ok()) {
+                        Some(form) => *form,
+                        None => {
+                            Budget::new(BATCH_BYTES).run(|| self.program.evaluate(&batch)).map_or_else(by_row, Ok)?
+                        }
+                    };
                     self.batch = Some(Loaded { batch, form });
                 }
                 Next::Bad { error, text } => return out.reject(error, &text).map(|()| Read::Event),

@@ -26,6 +26,17 @@ pub(crate) fn is_stateless(op: &Op) -> bool {
     }
 }
 
+/// Whether a scan or a `Calc` has a volatile expression.
+pub(super) fn is_in_steps(plan: &Plan) -> bool {
+    plan.nodes.iter().any(|node| match &node.op {
+        Op::Scan(scan) => {
+            scan.projection.iter().chain(scan.watermark.iter().map(|(_, expr)| expr)).any(Expr::is_volatile)
+        }
+        Op::Calc { filter, projection } => filter.iter().chain(projection).any(Expr::is_volatile),
+        _ => false,
+    })
+}
+
 /// Whether the steps behind a source emit the same records to the same partitions at every replay. `keys` gives the
 /// key columns of a stage's input, or `None` if they are not known.
 pub(super) fn is_replayable(plan: &Plan, source: usize, keys: &dyn Fn(usize, usize) -> Option<Vec<usize>>) -> bool {

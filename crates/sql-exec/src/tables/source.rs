@@ -40,6 +40,10 @@ pub(crate) struct Batch {
     pub(crate) kinds: Vec<Kind>,
 }
 
+/// Work on a batch that may be done early and on any thread, and its result.
+pub(crate) type Prepare = Arc<dyn Fn(&Batch) -> Option<Prepared> + Send + Sync>;
+pub(crate) type Prepared = Box<dyn std::any::Any + Send>;
+
 /// Reads one split. The rules of `SplitReader` apply to its sequence of rows and bad items; where batches end may
 /// differ at a replay.
 pub(crate) trait BatchReader: Send {
@@ -48,6 +52,14 @@ pub(crate) trait BatchReader: Send {
 
     /// The position after the first `taken` rows of the last batch, or after whatever else `next` returned last.
     fn checkpoint(&self, taken: usize) -> Result<Vec<u8>>;
+
+    /// Offers work to a reader that decodes ahead.
+    fn prepare_with(&mut self, _prepare: Prepare) {}
+
+    /// The result of that work for the last batch, if it was done.
+    fn take_prepared(&mut self) -> Option<Prepared> {
+        None
+    }
 
     /// Whether the row after this one is from the same line or message, so that no position lies between them.
     fn continues_after(&self, _row: usize) -> bool {

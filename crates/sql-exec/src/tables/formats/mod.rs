@@ -167,6 +167,13 @@ impl Decoder {
         if let Rows::Csv(decoder) = &mut self.rows { Some(decoder) } else { None }
     }
 
+    /// Takes over what the other has learned from the start of its file.
+    pub(super) fn adopt_file(&mut self, other: &Decoder) {
+        if let Rows::Csv(other) = &other.rows {
+            self.rows = Rows::Csv(other.for_same_file());
+        }
+    }
+
     /// Sets this format's fields in the current row.
     #[inline]
     pub(super) fn fill(&mut self, message: &[u8], out: &mut Columns) -> Result<()> {

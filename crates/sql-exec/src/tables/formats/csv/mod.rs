@@ -144,6 +144,20 @@ impl Decoder {
         }
     }
 
+    pub(super) fn for_same_file(&self) -> Decoder {
+        Decoder {
+            dialect: self.dialect.clone(),
+            fields: self.fields.clone(),
+            layout: self.layout.clone(),
+            notations: self.notations.clone(),
+            splitter: Splitter::new(self.splitter.dialect()),
+            is_split: false,
+            bad_header: self.bad_header.clone(),
+            run: csv::Run::default(),
+            ..*self
+        }
+    }
+
     /// Starts a file with its first text, and returns the length of its titles and header. A file that has been
     /// read in part is not refused.
     pub(in crate::tables) fn begin_file(&mut self, text: &[u8], is_resumed: bool) -> Result<usize> {

@@ -35,10 +35,10 @@ impl Decoder {
             let (builder, mut minute) = (&mut out.builders[slot], Minute::default());
             rows = match builder.column.ty {
                 SqlType::BigInt => self.column(text, (at, rows), builder, |cell, builder| {
-                    digits(&text[cell], 18).map(|number| builder.push_int(number))
+                    number(text, cell, 18).map(|number| builder.push_int(number))
                 }),
                 SqlType::Int => self.column(text, (at, rows), builder, |cell, builder| {
-                    digits(&text[cell], 9).map(|number| builder.push_int(number))
+                    number(text, cell, 9).map(|number| builder.push_int(number))
                 }),
                 SqlType::Timestamp(1..=3) => self.column(text, (at, rows), builder, |cell, builder| {
                     minute.read(&text[cell]).map(|micros| builder.push_int(micros))
@@ -75,6 +75,22 @@ impl Decoder {
     }
 }
 
+/// As [`digits`] of a cell. Lengths vary at random, so up to eight digits are converted without a branch on theirs.
+#[inline]
+fn number(text: &[u8], cell: Range<usize>, most: usize) -> Option<i64> {
+    const ONES: u64 = u64::MAX / 0xFF;
+    let (Some(bytes), length @ 1..=8) = (text[cell.start..].first_chunk(), cell.len()) else {
+        return digits(&text[cell], most);
+    };
+    let word = (u64::from_le_bytes(*bytes) ^ (ONES * u64::from(b'0'))) << (64 - 8 * length);
+    if (word | word.wrapping_add(ONES * 6)) & (ONES * 0xF0) != 0 {
+        return None;
+    }
+    let word = (word * 10 + (word >> 8)) & 0x00FF_00FF_00FF_00FF;
+    let word = (word * 100 + (word >> 16)) & 0x0000_FFFF_0000_FFFF;
+    Some(((word * 10_000 + (word >> 32)) & 0xFFFF_FFFF).cast_signed())
+}
+
 /// A number of up to `most` digits and nothing else.
 #[inline]
 fn digits(text: &[u8], most: usize) -> Option<i64> {
@@ -100,5 +116,20 @@ impl Minute {
             _ => self.0.insert((*minute, scalar::timestamp(minute)?)).1,
         };
         Some(start + millis * 1_000)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_number_is_its_digits_whatever_byte_stands_in_or_beside_it() {
+        for (length, at, byte) in
+            (0..11).flat_map(|length| (0..12).flat_map(move |at| (0..=255).map(move |byte| (length, at, byte))))
+        {
+            let mut text = *b"199807654399";
+            text[at] = byte;
+            let expected = str::from_utf8(&text[1..1 + length]).ok().filter(|cell| !cell.starts_with(['+', '-']));
+            assert_eq!(super::number(&text, 1..1 + length, 18), expected.and_then(|cell| cell.parse().ok()));
+        }
     }
 }

@@ -88,17 +88,13 @@ struct Marks<'a> {
 impl Iterator for Marks<'_> {
     type Item = usize;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<usize> {
         while self.bits == 0 {
             let rest = self.text.get(self.next_block..)?;
             self.bits = match rest.first_chunk() {
                 Some(block) => mask(block, &self.special),
-                None => {
-                    let mut block = [0; BLOCK];
-                    block[..rest.len()].copy_from_slice(rest);
-                    mask(&block, &self.special) & ((1 << rest.len()) - 1)
-                }
+                None => last_mask(rest, self.special),
             };
             self.next_block += BLOCK;
         }
@@ -108,8 +104,15 @@ impl Iterator for Marks<'_> {
     }
 }
 
+#[cold]
+fn last_mask(rest: &[u8], special: [u8x16; 3]) -> u64 {
+    let mut block = [0; BLOCK];
+    block[..rest.len()].copy_from_slice(rest);
+    mask(&block, &special) & ((1 << rest.len()) - 1)
+}
+
 /// A bit for each mark.
-#[inline]
+#[inline(always)]
 fn mask(block: &[u8; BLOCK], special: &[u8x16; 3]) -> u64 {
     let ([a, b, c], cr, lf) = (*special, u8x16::splat(b'\r'), u8x16::splat(b'\n'));
     block.as_chunks().0.iter().rev().fold(0, |bits, bytes| {

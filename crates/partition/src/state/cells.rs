@@ -329,6 +329,10 @@ impl Table {
         Table { pages, ..self }
     }
 
+    pub(super) fn is_paged(&self, row: &[u8]) -> bool {
+        self.pages.is_some() && Pages::takes(row)
+    }
+
     fn tree(&self, row: &[u8]) -> &Tree {
         if is_answer(row) { &self.answers } else { &self.rows }
     }

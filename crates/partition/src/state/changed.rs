@@ -12,6 +12,11 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Memory per row in the set: 32 bytes for its key in a table that is about 60 % full.
 const DELETED_COST: usize = 56;
 
+/// Listing, sorting and finding a changed row takes longer than writing this many bytes in a scan.
+const BYTES_PER_CHANGE: usize = 256;
+/// A list this short is always kept.
+const FEW: usize = 16_384;
+
 /// xxh3 of the row's bytes. Ignores the slice's length prefix, which is redundant.
 #[derive(Default)]
 struct RowHasher(u64);
@@ -37,6 +42,8 @@ pub(crate) struct Changed {
     deleted: HashSet<RowKey, BuildHasherDefault<RowHasher>>,
     /// Bytes of keys that are not inline.
     long_keys: usize,
+    /// Set once changes go unlisted, so that the next checkpoint must write all rows.
+    pub(crate) is_incomplete: bool,
 }
 
 impl Default for Changed {
@@ -48,7 +55,7 @@ impl Default for Changed {
 impl Changed {
     /// An empty set for a nonzero generation.
     fn of(generation: u16) -> Self {
-        Changed { generation, written: Vec::new(), deleted: HashSet::default(), long_keys: 0 }
+        Changed { generation, written: Vec::new(), deleted: HashSet::default(), long_keys: 0, is_incomplete: false }
     }
 
     /// The generation that changes belong to now.
@@ -61,6 +68,13 @@ impl Changed {
     pub(crate) fn take(&mut self) -> (Changed, Option<u16>) {
         let next = self.generation.checked_add(1);
         (std::mem::replace(self, Changed::of(next.unwrap_or(1))), next)
+    }
+
+    /// Whether listing a further change is cheaper than writing a state of this size whole. Otherwise the caller leaves
+    /// it out.
+    pub(crate) fn has_room(&mut self, state_bytes: usize) -> bool {
+        self.is_incomplete |= self.written.len() + self.deleted.len() > FEW.max(state_bytes / BYTES_PER_CHANGE);
+        !self.is_incomplete
     }
 
     /// Records a put. `before` is the generation of the previous value, if any.

@@ -105,7 +105,11 @@ impl ReplicaState {
 
     /// Whether the next checkpoint will write all rows, not only those that changed.
     pub(crate) fn writes_all(&self) -> bool {
-        !self.backend.takes_changes() || self.last_checkpoint().is_none() || self.backend.wants_all(self.key)
+        let is_incomplete = self.read().changed.is_incomplete;
+        is_incomplete
+            || !self.backend.takes_changes()
+            || self.last_checkpoint().is_none()
+            || self.backend.wants_all(self.key)
     }
 
     /// Acquires a permit to write a full state; a node writes only a few concurrently. Do not hold `writing` while
@@ -129,13 +133,13 @@ impl ReplicaState {
             (state.position.clone(), state.take_changed(), log_bytes)
         };
         failpoint::reach("checkpoint-before-rows");
-        let dirty = dirty.into_sorted();
+        let (is_incomplete, dirty) = (dirty.is_incomplete, dirty.into_sorted());
         let meta = SnapshotMeta { last_log_id: position.applied, last_membership: position.membership.clone() };
         let mut encoded = || encode_meta(&position, index_of(&self.read().position.applied));
         // A checkpoint under memory pressure is not throttled.
         let mut breath = self.breath(requested_by_raft);
         let write = || {
-            if !self.writes_all() {
+            if !is_incomplete && !self.writes_all() {
                 let changed = dirty.iter().inspect(|_| breath.take());
                 let mut changed = changed.map(|row| Ok((row.to_bytes(), self.get(row.as_slice())?)));
                 self.backend.checkpoint(self.key, Rows::Changed(&mut changed), &mut encoded)
@@ -150,6 +154,7 @@ impl ReplicaState {
         if let Err(error) = written {
             let mut state = self.write();
             state.changed.extend(dirty);
+            state.changed.is_incomplete |= is_incomplete;
             state.log_bytes += log_bytes;
             self.report(&mut state);
             return Err(error);

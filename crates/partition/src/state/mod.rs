@@ -91,10 +91,15 @@ impl State {
         self.captures.note(row, Some(value));
         let expires_ms = Indexes::expiry_of(row, value);
         let before = self.rows.put(row, value, expires_ms, if track { self.changed.generation() } else { 0 });
-        if track {
+        if track && self.lists(row) {
             self.changed.put(row, before.map(|before| before.changed_in));
         }
         self.indexes.on_put(row, value, expires_ms, before);
+    }
+
+    /// A cell is always listed, because the checkpoint marks it clean.
+    fn lists(&mut self, row: &[u8]) -> bool {
+        !self.rows.is_paged(row) || self.changed.has_room(self.rows.bytes())
     }
 
     /// The rows that changed since this was last called, for a checkpoint that begins.
@@ -115,7 +120,7 @@ impl State {
     fn delete(&mut self, row: &[u8], track: bool) {
         if let Some(before) = self.rows.delete(row) {
             self.captures.note(row, None);
-            if track {
+            if track && self.lists(row) {
                 self.changed.delete(row);
             }
             self.indexes.on_delete(row, before);

@@ -8,19 +8,21 @@ use std::time::Duration;
 const SPACING: u32 = 2;
 /// A replica serves nothing while it applies an entry, which takes about half a millisecond for this many rows.
 const ROWS_BESIDE_CLIENTS: u32 = 1_024;
-const CLIENTS_GONE_AFTER: Duration = Duration::from_secs(1);
+/// Small steps cost throughput, so they need this many requests in this time, and end this long after them.
+const BUSY: (u64, Duration) = (20, Duration::from_secs(1));
 
 pub(super) struct Pace {
     gaps: RangeInclusive<Duration>,
     /// The durations of the last steps. The shortest counts, so that one stall does not delay the next step too.
     recent: [Duration; 4],
-    /// The count of the partition's requests, and when it last rose.
-    requests: (u64, Option<Instant>),
+    /// The count of the partition's requests at some time.
+    requests: (u64, Instant),
+    busy_until: Instant,
 }
 
 impl Pace {
-    pub fn new(gaps: RangeInclusive<Duration>, requests: u64) -> Self {
-        Pace { gaps, recent: Default::default(), requests: (requests, None) }
+    pub fn new(gaps: RangeInclusive<Duration>, requests: u64, now: Instant) -> Self {
+        Pace { gaps, recent: Default::default(), requests: (requests, now), busy_until: now }
     }
 
     /// The time from the start of a step that took this long to the start of the next.
@@ -32,10 +34,13 @@ impl Pace {
 
     /// The rows that a stage aims to write in a step.
     pub fn rows(&mut self, requests: u64, now: Instant) -> u32 {
-        if requests != self.requests.0 {
-            self.requests = (requests, Some(now));
+        let (count, since) = self.requests;
+        if now > since + BUSY.1 {
+            self.requests = (requests, now);
+        } else if requests >= count + BUSY.0 {
+            (self.requests, self.busy_until) = ((requests, now), now + BUSY.1);
         }
-        if self.requests.1.is_some_and(|last| now < last + CLIENTS_GONE_AFTER) { ROWS_BESIDE_CLIENTS } else { u32::MAX }
+        if now < self.busy_until { ROWS_BESIDE_CLIENTS } else { u32::MAX }
     }
 }
 
@@ -47,15 +52,19 @@ mod tests {
 
     #[test]
     fn the_gap_grows_with_lasting_load_and_not_with_one_stall() {
-        let mut pace = Pace::new(MS..=50 * MS, 0);
+        let mut pace = Pace::new(MS..=50 * MS, 0, Instant::now());
         let gaps = [0, 90, 0, 8, 8, 8, 8, 90, 90, 90, 90, 1].map(|took| pace.gap_after(took * MS).as_millis());
         assert_eq!(gaps, [1, 1, 1, 1, 1, 1, 16, 16, 16, 16, 50, 2]);
     }
 
     #[test]
-    fn steps_are_small_only_while_requests_come() {
-        let (mut pace, start) = (Pace::new(MS..=MS, 7), Instant::now());
-        let rows = [(7, 0), (8, 10), (8, 900), (8, 1_100)].map(|(requests, ms)| pace.rows(requests, start + ms * MS));
-        assert_eq!(rows, [u32::MAX, 1_024, 1_024, u32::MAX]);
+    fn steps_are_small_only_while_many_requests_come() {
+        let start = Instant::now();
+        let mut pace = Pace::new(MS..=MS, 70, start);
+        let is_small = |(requests, ms): (u64, u32)| pace.rows(requests, start + ms * MS) < u32::MAX;
+        assert_eq!(
+            [(80, 5), (90, 10), (90, 900), (95, 1_100), (120, 9_000)].map(is_small),
+            [false, true, true, false, false]
+        );
     }
 }

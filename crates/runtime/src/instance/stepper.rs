@@ -119,7 +119,7 @@ impl<'a> Stepper<'a> {
             all_cached: instance.pipeline.cached_bytes.clone(),
             cached: 0,
         };
-        let pace = Pace::new(layout.least_interval()..=layout.commit_interval(), endpoint.port.requests());
+        let pace = Pace::new(layout.least_interval()..=layout.commit_interval(), endpoint.port.requests(), now);
         Ok(Stepper { instance, host, stages, schedules, trims: None, pace, next_step: now, first: 0, account })
     }
 
@@ -366,8 +366,7 @@ impl<'a> Stepper<'a> {
         instance.endpoint.stepped.notify_waiters();
         instance.endpoint.news.note_progress();
         self.next_step = began + self.pace.gap_after(began.elapsed());
-        self.limit_caches();
-        Ok(())
+        Ok(self.limit_caches().await?)
     }
 
     /// Releases the output of a committed step.
@@ -401,18 +400,26 @@ impl<'a> Stepper<'a> {
         effects.replies.into_iter().for_each(|(request, next)| drop(request.reply.send(Ok(next))));
     }
 
-    fn limit_caches(&mut self) {
+    async fn limit_caches(&mut self) -> Result<()> {
         let total = self.account.memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
         // A shard with hot keys may use what the others leave.
         while self.account.set_cached(cached(&self.stages)) > total
             && self.account.cached > total / self.instance.layout().shards as usize
-            && let Some(largest) = self.stages.iter_mut().max_by_key(|stage| stage.stage.cached_bytes())
         {
-            largest.stage.drop_caches();
+            // Freeing a large cache takes too long for the thread that serves requests.
+            let mut stages = std::mem::take(&mut self.stages);
+            let job = move |_: &Heartbeat| {
+                if let Some(largest) = stages.iter_mut().max_by_key(|stage| stage.stage.cached_bytes()) {
+                    largest.stage.drop_caches();
+                }
+                stages
+            };
+            self.stages = self.instance.pipeline.pool.compute(job).await?;
         }
         let bytes = cached(&self.stages) + self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum::<usize>();
         self.account.memory.account(std::mem::replace(&mut self.account.bytes, bytes), bytes);
+        Ok(())
     }
 }
 

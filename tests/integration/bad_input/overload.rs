@@ -82,12 +82,11 @@ async fn ten_thousand_connections_are_refused_beyond_the_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let peer = start(dir.path(), "max_connections = 2");
     // Two active clients use up the connection limit.
-    let mut old = [kv(&peer.address).await, kv(&peer.address).await];
-    for client in &mut old {
-        client.get(get("k")).await.expect("gets");
-    }
+    let mut old = [admitted(&peer).await, admitted(&peer).await];
     let before = peer.resident_bytes();
-    let most = keystead::net::open_files_limit().unwrap_or(1024).saturating_sub(300).min(10_000);
+    // The other tests share this process's file descriptors.
+    let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+    let most = keystead::net::open_files_limit().unwrap_or(1024).saturating_sub(open + 300).min(10_000);
     let mut crowd: Vec<TcpStream> = Vec::with_capacity(most);
     for _ in 0..most {
         // The kernel may refuse the connection when its backlog is full.
@@ -107,6 +106,17 @@ async fn ten_thousand_connections_are_refused_beyond_the_limit() {
     drop(old);
     wait_until("a free connection", || at(&peer.address, &["get", "m", "k"]).out == "v\n");
     assert!(!peer.log().contains("panicked"), "{}", peer.log());
+}
+
+/// A client within the limit. The peer may not have noticed yet that the last command's connections are closed.
+async fn admitted(peer: &Peer) -> v1::kv_client::KvClient<Channel> {
+    let until = keystead::clock::Instant::now() + crate::common::TIMEOUT;
+    loop {
+        let mut client = kv(&peer.address).await;
+        let Err(status) = client.get(get("k")).await else { return client };
+        assert!(code(&status) == Some("KS3006") && keystead::clock::Instant::now() < until, "{status:?}");
+        keystead::clock::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 fn is_closed(mut stream: &TcpStream) -> bool {

@@ -1,7 +1,8 @@
-//! Runs the Nexmark queries on one durable Keystead peer and on Apache Flink, and compares results and times.
+//! Runs the Nexmark queries on durable Keystead peers and on Apache Flink, and compares results and times.
 #![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
 mod events;
+mod grid;
 mod rows;
 
 use anyhow::{Context, Result, ensure};
@@ -30,6 +31,9 @@ struct Options {
     /// The number of events that are timed
     #[arg(long, default_value_t = 1_000_000)]
     events: usize,
+    /// The number of peers, which all run on this machine
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    peers: u8,
     /// The number of events whose results are compared
     #[arg(long, default_value_t = 150_000)]
     check_events: usize,
@@ -104,7 +108,7 @@ fn main() -> Result<()> {
     }
     let (mut log_ratios, mut differing) = (0.0, 0);
     for ((query, checked), timed) in options.queries.iter().zip(&checked).zip(&timed) {
-        let outcome = compare(&options.keystead, *query, checked, timed)?;
+        let outcome = compare(&options, *query, checked, timed)?;
         let Outcome { keystead_seconds: ours, flink_seconds: theirs, .. } = outcome;
         log_ratios += (theirs / ours).ln();
         differing += usize::from(outcome.difference.is_some());
@@ -122,10 +126,12 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Keystead's time is that of the whole process, with its start-up and planning.
-fn compare(keystead: &Path, query: u32, checked: &Job, timed: &Job) -> Result<Outcome> {
+/// Keystead's time is that of the whole `sql` command on a running grid, with its planning.
+fn compare(options: &Options, query: u32, checked: &Job, timed: &Job) -> Result<Outcome> {
+    let grid = grid::Grid::start(&options.keystead, &options.dir, options.peers.into())?;
     let sql = |file: PathBuf| {
-        output(Command::new(keystead).args(["sql", "--local", "--format", "jsonl", "--final", "-f"]).arg(file))
+        let arguments = ["sql", "--endpoint", &grid.endpoints, "--format", "jsonl", "--final", "-f"];
+        output(Command::new(&options.keystead).args(arguments).arg(file))
     };
     let (ours, theirs) = (rows::apply(&sql(checked.file("sql"))?)?, rows::apply(&checked.read("changes")?)?);
     let difference = if query == CLOCK_QUERY {
@@ -137,7 +143,8 @@ fn compare(keystead: &Path, query: u32, checked: &Job, timed: &Job) -> Result<Ou
     };
 
     let sink = format!("CREATE TABLE sink ({}) WITH ('connector' = 'blackhole');", checked.read("columns")?);
-    fs::write(timed.file("insert"), format!("{}{sink}\nINSERT INTO sink\n{}", timed.tables, timed.select))?;
+    let session = "CREATE DATABASE timed; USE timed; SET 'table.dml-sync' = 'true';";
+    fs::write(timed.file("insert"), format!("{session}\n{}{sink}\nINSERT INTO sink\n{}", timed.tables, timed.select))?;
     let started = Instant::now();
     sql(timed.file("insert"))?;
     let keystead_seconds = started.elapsed().as_secs_f64();

@@ -50,6 +50,10 @@ struct Split<R: MessageReader, T> {
 }
 
 impl<R: MessageReader, T> SplitReader<T> for Split<R, T> {
+    fn is_cheap_to_poll(&self) -> bool {
+        true
+    }
+
     fn next(&mut self, now: Timestamp) -> Result<Next<T>> {
         loop {
             let advanced = self.reader.advance_past(std::mem::take(&mut self.used), now)?;

@@ -9,6 +9,7 @@ use keystead_stream::engine::{DEAD_LETTERS, Graph, Role, Shards};
 use std::ops::Range;
 use std::time::Duration;
 
+const LEAST_INTERVAL: Duration = Duration::from_millis(2);
 /// Bounds of [`Layout::window`].
 const LEAST_WINDOW: usize = 4 << 10;
 const LARGEST_WINDOW: usize = 1 << 20;
@@ -143,11 +144,8 @@ impl Layout {
 
     /// Whether steps begin as soon as there is input. It then comes from clients, which wait to see their writes.
     pub fn is_eager(&self) -> bool {
-        self.follows_maps() && !self.polls_sources()
-    }
-
-    pub fn polls_sources(&self) -> bool {
-        self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }) && !is_constant(node))
+        self.follows_maps()
+            && !self.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { .. }) && !is_constant(node))
     }
 
     /// The map that a map sink writes.
@@ -189,10 +187,14 @@ impl Layout {
         Duration::from_millis(self.graph.commit_interval_ms)
     }
 
-    /// The shortest time between two steps or polls. An interval above the default asks for fewer commits, and is kept.
+    /// An interval above the default asks for few, large commits.
+    pub fn prefers_throughput(&self) -> bool {
+        self.graph.commit_interval_ms > Graph::default().commit_interval_ms
+    }
+
+    /// The shortest time between two steps or polls.
     pub fn least_interval(&self) -> Duration {
-        let is_kept = self.graph.commit_interval_ms > Graph::default().commit_interval_ms;
-        if is_kept { self.commit_interval() } else { Duration::from_millis(1) }
+        if self.prefers_throughput() { self.commit_interval() } else { self.commit_interval().min(LEAST_INTERVAL) }
     }
 }
 

@@ -37,6 +37,8 @@ const STALLED_AFTER: Duration = Duration::from_millis(500);
 const CLEAN_EVERY: Duration = Duration::from_secs(5);
 /// The partitions of a peer that write or read files of savepoints at a time.
 const TRANSFERS: usize = 4;
+/// Calls that wait for output at other peers. Each takes one of a connection's places, which pushes and watches share.
+const AWAITING: usize = 64;
 const RETRY_METADATA: Duration = Duration::from_millis(500);
 
 /// The registered code, by kind.
@@ -56,6 +58,7 @@ pub(super) struct Env {
     pub savepoints: SavepointSettings,
     pub gates: Gates,
     pub transfers: Semaphore,
+    pub awaiting: Arc<Semaphore>,
     started: Instant,
     in_flight: Semaphore,
     /// By launch and node.
@@ -125,6 +128,7 @@ impl Runtime {
             savepoints,
             gates,
             transfers,
+            awaiting: Arc::new(Semaphore::new(AWAITING)),
             started: Instant::now(),
             in_flight,
             totals,

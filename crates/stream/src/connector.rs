@@ -34,6 +34,12 @@ pub trait SplitReader<T>: Send {
     /// The position after the last item returned, at most 1 MiB. Called about once per MiB of events.
     fn checkpoint(&self) -> Result<Vec<u8>>;
 
+    /// Whether it may be asked again 2 ms after [`Next::Pending`], because that costs no request to another system.
+    /// The pause then doubles up to the commit interval.
+    fn is_cheap_to_poll(&self) -> bool {
+        false
+    }
+
     /// Where the last item came from, for error messages: a file and line.
     fn location(&self) -> String {
         String::new()
@@ -106,7 +112,8 @@ pub enum Next<T> {
         /// The item as text, for the dead letter.
         text: String,
     },
-    /// Nothing at the moment. The reader is asked again after the commit interval.
+    /// Nothing at the moment. The reader is asked again after the commit interval, or sooner if it
+    /// [is cheap to poll](SplitReader::is_cheap_to_poll).
     Pending,
     /// The reader's checkpoint must be committed before it is asked again.
     Commit,

@@ -44,7 +44,8 @@ impl Pipeline {
         self
     }
 
-    /// Sets how long a partition gathers events before it commits them: 1 ms to 60 s, by default 50 ms.
+    /// Sets how long a partition gathers events before it commits them: 1 ms to 60 s, by default 50 ms. Up to the
+    /// default it is an upper bound, and a peer with spare CPU time commits sooner.
     pub fn commit_interval(&self, interval: Duration) -> &Self {
         self.0.borrow_mut().graph.commit_interval_ms = crate::time::millis(interval).cast_unsigned();
         self

@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// A round closes at this much memory, shared among the splits, but at no less than an eighth of it.
 const ROUND_BYTES: usize = 32 << 20;
+/// Rounds may be milliseconds apart, which is too often for the group's offsets.
+const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// How often the cluster is asked whether the partitions have leaders.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
@@ -38,6 +40,7 @@ pub struct KafkaReader {
     is_replaying: bool,
     /// Whether offsets have moved since the consumer group was told, and whether the new ones are committed.
     report: Option<bool>,
+    reported_at: Option<Timestamp>,
     /// When partitions were last listed, and when new ones were last taken in.
     listed_at: Option<(Timestamp, Timestamp)>,
 }
@@ -73,6 +76,7 @@ impl KafkaReader {
             taken: 0,
             is_replaying,
             report: None,
+            reported_at: None,
             listed_at: None,
         };
         reader.begin().map(|()| reader)
@@ -85,6 +89,7 @@ impl KafkaReader {
         }
         if self.report.take_if(|is_committed| *is_committed).is_some() {
             self.report_offsets();
+            self.reported_at = Some(now);
         }
         while let Some(position) = self.positions.get_mut(self.lane) {
             // Receivers recognise what they have by its number, which must not pass to a message that they lack.
@@ -104,8 +109,10 @@ impl KafkaReader {
             (self.lane, self.taken) = (self.lane + 1, 0);
         }
         let has_ended = self.topics.end.is_some() && self.positions.iter().all(Position::has_ended);
-        if (!has_ended && self.gather(now)?) || self.report.is_some() {
-            self.report = self.report.map(|_| true);
+        let is_early = self.reported_at.is_some_and(|last| (last..last + REPORT_EVERY).contains(&now));
+        let reports = self.report.is_some() && (has_ended || !is_early);
+        if (!has_ended && self.gather(now)?) || reports {
+            self.report = self.report.map(|_| reports);
             return Ok(Next::Commit);
         }
         Ok(if has_ended { Next::End } else { Next::Pending })

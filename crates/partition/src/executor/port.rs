@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 /// An entry with this many bytes or rows takes no further commit.
 const SHARED_BYTES: usize = 256 << 10;
-const SHARED_ROWS: u32 = 512;
+const SHARED_ROWS: u32 = 256;
 
 /// What one log entry commits for a pipeline, atomically.
 #[derive(Default)]

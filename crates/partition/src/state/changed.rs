@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const DELETED_COST: usize = 56;
 
 /// Listing, sorting and finding a changed row takes longer than writing this many bytes in a scan.
-const BYTES_PER_CHANGE: usize = 256;
+const BYTES_PER_CHANGE: usize = 128;
 /// A list this short is always kept.
 const FEW: usize = 16_384;
 

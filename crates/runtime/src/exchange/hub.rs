@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Reports are repeated every second, since frames may be lost. Without changes or failures it is this many seconds.
-const QUIET_REPEAT_SECONDS: u64 = 4;
+const QUIET_REPEAT_SECONDS: u64 = 3;
 /// The least time between two rounds of reports, for each member. Every peer sends them to all others.
 const REPORT_GAP: Duration = Duration::from_millis(4);
 /// A route that no report has confirmed for this long yields even to a lower term, as after a forced recovery.
@@ -186,10 +186,9 @@ impl Hub {
     }
 
     fn link<'a>(&self, state: &'a mut State, node: NodeId) -> &'a Arc<Link> {
-        state
-            .links
-            .entry(node)
-            .or_insert_with(|| Link::new(node, self.generation(), self.epoch.clone(), self.cluster.clone()))
+        state.links.entry(node).or_insert_with(|| {
+            Link::new(node, self.generation(), self.epoch.clone(), self.cluster.clone(), self.news.clone())
+        })
     }
 
     fn take_report(&self, state: &mut State, node: NodeId, report: &Report) {
@@ -257,7 +256,8 @@ impl Hub {
                 repeat_at = origin
                     + Duration::from_secs(second.next_multiple_of(if is_quiet { QUIET_REPEAT_SECONDS } else { 1 }));
                 let is_sending = state.local.values().any(|(endpoint, _)| endpoint.is_sending());
-                if is_sending || !is_quiet { repeat_at.min(probed + PROBE_EVERY) } else { repeat_at }
+                let has_failure = state.links.values().any(|link| link.has_failure());
+                if is_sending || has_failure { repeat_at.min(probed + PROBE_EVERY) } else { repeat_at }
             };
             let gap = (REPORT_GAP * self.cluster.view().members.len() as u32).max(self.layout.least_interval());
             self.news.wait((gap.min(period), period), deadline).await;

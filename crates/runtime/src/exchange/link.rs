@@ -3,6 +3,7 @@
 //! A frame is answered on receipt. After a failure the queue is dropped: probes and reports repair the loss.
 
 use super::message::{Generation, Message, encode_frame};
+use super::news::News;
 use crate::cluster::{Call, Cluster};
 use crate::lock;
 use keystead_base::clock;
@@ -33,11 +34,26 @@ pub(super) struct Link {
     cluster: Arc<dyn Cluster>,
     queue: Mutex<Queue>,
     failed: AtomicBool,
+    news: Arc<News>,
 }
 
 impl Link {
-    pub fn new(node: NodeId, generation: Generation, epoch: Arc<AtomicU64>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
-        Arc::new(Link { node, generation, epoch, cluster, queue: Mutex::default(), failed: AtomicBool::new(false) })
+    pub fn new(
+        node: NodeId,
+        generation: Generation,
+        epoch: Arc<AtomicU64>,
+        cluster: Arc<dyn Cluster>,
+        news: Arc<News>,
+    ) -> Arc<Self> {
+        Arc::new(Link {
+            node,
+            generation,
+            epoch,
+            cluster,
+            queue: Mutex::default(),
+            failed: AtomicBool::new(false),
+            news,
+        })
     }
 
     pub fn send(self: &Arc<Self>, message: Message) {
@@ -52,6 +68,10 @@ impl Link {
         }
     }
 
+    pub fn has_failure(&self) -> bool {
+        self.failed.load(Relaxed)
+    }
+
     /// Whether a frame has failed since the last call.
     pub fn take_failure(&self) -> bool {
         self.failed.swap(false, Relaxed)
@@ -64,6 +84,7 @@ impl Link {
             if let Err(error) = self.cluster.call(self.node, Call::Frame, frame, TIMEOUT).await {
                 tracing::debug!(%error, node = %self.node, "a pipeline's frame was not delivered");
                 self.failed.store(true, Relaxed);
+                self.news.note_change();
                 *lock(&self.queue) = Queue { is_sending: true, ..Queue::default() };
                 clock::sleep(PAUSE_AFTER_FAILURE).await;
             }

@@ -39,3 +39,20 @@ async fn after(earliest: Instant, news: &Notify) {
         clock::sleep_until(earliest).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_hub_sleeps_until_there_is_news() {
+        let (news, second) = (News::default(), Duration::from_secs(1));
+        for (has_changed, has_progressed, simulated) in [(true, false, 5), (true, true, 1), (false, false, 60)] {
+            has_changed.then(|| news.note_change());
+            has_progressed.then(|| news.note_progress());
+            let began = Instant::now();
+            news.wait((second, 5 * second), began + 60 * second).await;
+            assert_eq!(began.elapsed().as_secs(), simulated);
+        }
+    }
+}

@@ -148,6 +148,12 @@ impl Outgoing {
         in_flight.map_or(self.watermark, |oldest| oldest.floor.min(self.watermark))
     }
 
+    /// Whether small batches pile up, as while a receiver has no leader. The sender then makes fewer, so that it can go
+    /// on serving the others.
+    pub fn is_backed_up(&self) -> bool {
+        self.batches.len() >= MAX_BATCHES / 8
+    }
+
     /// The share of the window that is in use; from 1 on the sender waits.
     pub fn usage(&self) -> f64 {
         (self.bytes as f64 / self.window as f64).max(self.batches.len() as f64 / MAX_BATCHES as f64)

@@ -7,7 +7,9 @@ use std::time::Duration;
 /// Steps begin this many times their duration apart, so that their fixed costs stay a small part of a busy peer's work.
 const SPACING: u32 = 2;
 /// A replica serves nothing while it applies an entry, which takes about half a millisecond for this many rows.
-const ROWS_BESIDE_CLIENTS: u32 = 1_024;
+const ROWS_BESIDE_CLIENTS: u32 = 512;
+/// A step waits for a round trip, so it gets those rows again for each such part of one.
+const ROUND_TRIP_MS: u128 = 10;
 /// Small steps cost throughput, so they need this many requests in this time, and end this long after them.
 const BUSY: (u64, Duration) = (20, Duration::from_secs(1));
 
@@ -33,14 +35,18 @@ impl Pace {
     }
 
     /// The rows that a stage aims to write in a step.
-    pub fn rows(&mut self, requests: u64, now: Instant) -> u32 {
+    pub fn rows(&mut self, requests: u64, round_trip: Duration, now: Instant) -> u32 {
         let (count, since) = self.requests;
         if now > since + BUSY.1 {
             self.requests = (requests, now);
         } else if requests >= count + BUSY.0 {
             (self.requests, self.busy_until) = ((requests, now), now + BUSY.1);
         }
-        if now < self.busy_until { ROWS_BESIDE_CLIENTS } else { u32::MAX }
+        if now < self.busy_until {
+            ROWS_BESIDE_CLIENTS.saturating_mul(1 + (round_trip.as_millis() / ROUND_TRIP_MS) as u32)
+        } else {
+            u32::MAX
+        }
     }
 }
 
@@ -61,7 +67,7 @@ mod tests {
     fn steps_are_small_only_while_many_requests_come() {
         let start = Instant::now();
         let mut pace = Pace::new(MS..=MS, 70, start);
-        let is_small = |(requests, ms): (u64, u32)| pace.rows(requests, start + ms * MS) < u32::MAX;
+        let is_small = |(requests, ms): (u64, u32)| pace.rows(requests, MS, start + ms * MS) < u32::MAX;
         assert_eq!(
             [(80, 5), (90, 10), (90, 900), (95, 1_100), (120, 9_000)].map(is_small),
             [false, true, true, false, false]

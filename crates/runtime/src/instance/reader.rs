@@ -151,7 +151,12 @@ impl<'a> Split<'a> {
                 instance.pipeline.hub.send(messages);
             }
             match read {
-                Read::Pending => clock::sleep(pauses.next_delay()).await,
+                Read::Pending => {
+                    let reader = self.reading.as_ref().and_then(|reading| reading.reader.as_ref());
+                    let is_soon = reader.is_some_and(|reader| reader.is_cheap_to_poll())
+                        && !self.outgoing(|outgoing| outgoing.is_backed_up());
+                    clock::sleep(if is_soon { pauses.next_delay() } else { layout.commit_interval() }).await;
+                }
                 Read::Commit | Read::End => {
                     self.settle(|split| split.in_flight.is_empty()).await?;
                     self.commit().await?;

@@ -27,9 +27,11 @@ pub(super) async fn work(instance: &Instance, node: usize, publisher: Arc<dyn Pu
     while instance.pipeline.restore.is_some() && progress.batches == 0 && !instance.pipeline.hub.knows_all_shards() {
         clock::sleep(layout.commit_interval()).await;
     }
-    // Steps may be a millisecond apart, which is too often for a file or another system's transaction.
-    let (spacing, mut earliest) =
-        (if layout.polls_sources() { layout.commit_interval() } else { Duration::ZERO }, Instant::now());
+    // Steps may be milliseconds apart, which is too often for a file or another system's transaction. Output that
+    // clients cause directly does not wait.
+    let is_pushed = |edge: usize| matches!(layout.graph.nodes[layout.graph.edges[edge].from].role, Role::Push { .. });
+    let is_direct = layout.is_eager() || layout.graph.inputs(node).any(is_pushed);
+    let (spacing, mut earliest) = (if is_direct { Duration::ZERO } else { layout.commit_interval() }, Instant::now());
     loop {
         if progress.sealed.is_none() {
             wait_for_batch(instance, node, earliest).await;

@@ -297,12 +297,13 @@ impl<'a> Stepper<'a> {
 
     async fn step(&mut self, mut ready: Vec<usize>) -> Result<(), Stop> {
         let instance = self.instance;
-        let began = Instant::now();
+        let (layout, began) = (instance.layout(), Instant::now());
         // The clients of an eager pipeline wait for its steps.
-        let rows = if instance.layout().is_eager() {
-            u32::MAX
-        } else {
-            self.pace.rows(instance.endpoint.port.requests(), began)
+        let rows = match layout.is_eager() || layout.prefers_throughput() {
+            true => u32::MAX,
+            false => {
+                self.pace.rows(instance.endpoint.port.requests(), instance.pipeline.env.cluster.round_trip(), began)
+            }
         };
         self.first += 1;
         let rotation = self.first % ready.len().max(1);
@@ -365,7 +366,9 @@ impl<'a> Stepper<'a> {
         }
         instance.endpoint.stepped.notify_waiters();
         instance.endpoint.news.note_progress();
-        self.next_step = began + self.pace.gap_after(began.elapsed());
+        let is_backed_up = instance.endpoint.shared().senders.values().any(|(outgoing, _)| outgoing.is_backed_up());
+        self.next_step =
+            began + if is_backed_up { layout.commit_interval() } else { self.pace.gap_after(began.elapsed()) };
         Ok(self.limit_caches().await?)
     }
 
@@ -403,8 +406,8 @@ impl<'a> Stepper<'a> {
     async fn limit_caches(&mut self) -> Result<()> {
         let total = self.account.memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        // A shard with hot keys may use what the others leave.
-        while self.account.set_cached(cached(&self.stages)) > total
+        // Without a memory limit, a shard with hot keys may use what the others leave.
+        while (self.account.set_cached(cached(&self.stages)) > total || self.account.memory.limit().is_some())
             && self.account.cached > total / self.instance.layout().shards as usize
         {
             // Freeing a large cache takes too long for the thread that serves requests.

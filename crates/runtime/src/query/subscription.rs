@@ -11,7 +11,7 @@ use crate::runtime::Runtime;
 use crate::split::SplitRow;
 use crate::stored::{OutboxRow, ProgressRow};
 use bytes::Bytes;
-use futures::future::select_all;
+use futures::future::{BoxFuture, select_all};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
@@ -122,10 +122,18 @@ impl Runtime {
             by_peer.entry(leader).or_default().push((shard, request));
         }
         let (launch, shards, timeout_ms) = (row.launch, Some(shards.count()), AWAIT_FOR.as_millis() as u64);
-        let call = |(node, requests)| {
-            Box::pin(self.call(node, Query { name: row.name.clone(), launch, shards, timeout_ms, requests }))
+        let call = |(node, requests)| -> Option<BoxFuture<'_, Result<Vec<Result<Answer>>>>> {
+            let query = Query { name: row.name.clone(), launch, shards, timeout_ms, requests };
+            if node == cluster.me() {
+                return Some(Box::pin(self.answer(query)));
+            }
+            let (runtime, permit) = (self.myself.upgrade()?, self.env.awaiting.clone().try_acquire_owned().ok()?);
+            // The other peer goes on waiting when this future is dropped, so a task keeps the permit.
+            let call = async move { (runtime.call(node, query).await, drop(permit)).0 };
+            Some(Box::pin(async { clock::spawn(call).await.map_err(|_| unexpected())? }))
         };
-        select_all(by_peer.into_iter().map(call)).await.0.ok()?.pop()?.ok().map(drop)
+        let calls: Vec<_> = by_peer.into_iter().map(call).collect::<Option<_>>()?;
+        select_all(calls).await.0.ok()?.pop()?.ok().map(drop)
     }
 
     /// Asks every shard once, and says whether all have answered with all that they have.

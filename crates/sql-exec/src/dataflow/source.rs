@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// A batch that needs more memory is evaluated row by row.
 const BATCH_BYTES: usize = 32 << 20;
 /// A batch that needs more memory is not evaluated ahead.
-const AHEAD_BYTES: usize = 8 << 20;
+const AHEAD_BYTES: usize = 4 << 20;
 
 /// A scan's event time.
 #[derive(Clone)]
@@ -185,6 +185,10 @@ impl ScanReader {
 }
 
 impl Reader for ScanReader {
+    fn is_cheap_to_poll(&self) -> bool {
+        true
+    }
+
     fn read(&mut self, now: Timestamp, out: &mut Output) -> Result<Read> {
         let is_on_clock = self.program.is_on_clock();
         // The clock of a peer that takes the split over may be behind.

@@ -253,7 +253,7 @@ impl Session {
             .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
             .chain(plan.is_downgraded.then(|| {
                 format!(
-                    "this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it anew once all peers are upgraded"
+                    "this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it without state once all peers are upgraded"
                 )
             }))
             .chain(nodes.iter().filter_map(|node| changelog::warning(&node.op)))

@@ -73,6 +73,11 @@ pub trait Reader: Send {
     /// The position after the last item.
     fn checkpoint(&self) -> Result<Vec<u8>>;
 
+    /// See `SplitReader::is_cheap_to_poll`.
+    fn is_cheap_to_poll(&self) -> bool {
+        false
+    }
+
     /// How far a bounded split has been read.
     fn progress(&self) -> Option<Progress> {
         None

@@ -93,6 +93,10 @@ struct GeneratorSplit<T> {
 }
 
 impl<T> SplitReader<T> for GeneratorSplit<T> {
+    fn is_cheap_to_poll(&self) -> bool {
+        true
+    }
+
     fn next(&mut self, now: Timestamp) -> Result<Next<T>> {
         if self.total.is_some_and(|total| self.done >= total) {
             return Ok(Next::End);

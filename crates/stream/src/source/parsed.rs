@@ -43,6 +43,10 @@ struct ParsedSplit<Raw, T> {
 }
 
 impl<Raw: Serialize, T> SplitReader<T> for ParsedSplit<Raw, T> {
+    fn is_cheap_to_poll(&self) -> bool {
+        self.split.is_cheap_to_poll()
+    }
+
     fn next(&mut self, now: Timestamp) -> Result<Next<T>> {
         Ok(match self.split.next(now)? {
             Next::Event(raw) => match contain(|| (self.parse)(&raw)) {

@@ -50,6 +50,10 @@ impl<T: Data> TypedReader<T> {
 }
 
 impl<T: Data> Reader for TypedReader<T> {
+    fn is_cheap_to_poll(&self) -> bool {
+        self.split.is_cheap_to_poll()
+    }
+
     fn read(&mut self, now: Timestamp, out: &mut Output) -> Result<Read> {
         match self.split.next(now)? {
             Next::Event(event) => {

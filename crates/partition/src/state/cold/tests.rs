@@ -111,7 +111,11 @@ fn row(name: &[u8]) -> Bytes {
 impl Harness {
     fn new(backend: MockBackend) -> Self {
         // So small that nothing stays in RAM at a start.
-        let memory = Memory::new(Some(64));
+        Harness::within(backend, Some(64))
+    }
+
+    fn within(backend: MockBackend, limit: Option<u64>) -> Self {
+        let memory = Memory::new(limit);
         let threads: Arc<dyn Threads> = Arc::new(SystemThreads);
         let state = ReplicaState::load(KEY, Arc::new(backend.clone()), threads, memory.clone()).expect("loads");
         let index = *state.applied_index().borrow();
@@ -425,4 +429,32 @@ proptest! {
         prop_assert!(harness.state.read().pins.is_empty(), "{:?}", harness.state.read().pins.keys().map(RowKey::to_bytes).collect::<Vec<_>>());
         prop_assert!(harness.memory.stats.stalls.load(Relaxed) == 0);
     }
+}
+
+#[test]
+fn rows_in_pages_reach_a_checkpoint_whether_they_are_listed_or_not() {
+    let (mut harness, mut expected) = (Harness::within(MockBackend::default(), None), Kept::new());
+    harness.checkpoint().expect("written");
+    for (round, (count, fails)) in (1_u8..).zip([(9, false), (40_000, false), (9, true), (40_000, true), (9, false)]) {
+        let write = |number: u16| {
+            let row = Bytes::from([&[0, number as u8, 6, 0, 0, 0, 1, 2][..], &number.to_be_bytes()].concat());
+            if (number + u16::from(round)).is_multiple_of(5) {
+                expected.remove(&row);
+                return RowWrite::drop(row);
+            }
+            expected.insert(row.clone(), vec![round].into());
+            RowWrite::put(row, vec![round].into())
+        };
+        let writes = (0..count).map(write).collect();
+        harness.apply(PartitionEntry::Batch(Batch { term: 1, run: RunId(7), number: round.into(), writes }));
+        assert_eq!(harness.state.writes_all(), count > 9);
+        if fails {
+            *harness.backend.full.lock().expect("lock") = true;
+            harness.checkpoint().expect_err("the disk is full");
+        }
+        harness.checkpoint().expect("written");
+        let loaded = Harness::within(harness.backend.clone(), None);
+        assert!(FuzzyScan::of(&loaded.state).collect::<Result<Kept>>().expect("readable") == expected, "round {round}");
+    }
+    harness.restart();
 }

@@ -102,7 +102,7 @@ struct Partition {
     running: Running,
     /// The time of the last row that entered.
     latest: i64,
-    /// For a `RANGE` frame: the waiting rows up to this key have entered. Rows of one time enter before any is emitted.
+    /// For a `RANGE` frame: the key of the last waiting row that entered. Rows of one time enter before any is emitted.
     entered: Key,
     emitted: u64,
     has_cleanup: bool,
@@ -180,17 +180,19 @@ impl Work<'_, '_> {
                 break;
             }
             let has_peers = matches!(self.shape.frame, Frame::Range(_));
-            // The only waiting row has no peer to wait for.
-            let enters = !has_peers || self.partition.waiting.len() == 1 && time > self.partition.latest;
             let mut row = out.spare.pop().unwrap_or_else(|| Row::with_capacity(width));
-            if !enters && self.enter_peer(time, &mut row)? {
+            let is_decoded = has_peers && self.enter_peer(time, &mut row)?;
+            // The only waiting row has no peer to wait for.
+            if is_decoded && self.partition.waiting.len() > 1 {
                 out.spare.push(row);
                 continue;
             }
             let encoded = self.partition.waiting.pop(self.cx)?;
             self.piece.count(&encoded);
-            decode_into(&encoded, &mut row)?;
-            if enters {
+            if !is_decoded {
+                decode_into(&encoded, &mut row)?;
+            }
+            if !has_peers {
                 self.enter(time, &row)?;
             }
             match self.complete(&mut row) {

@@ -167,3 +167,26 @@ fn a_row_that_changes_a_large_sorted_partition_is_emitted_in_pieces() {
         assert_eq!(crate::dataflow::testing::apply(changes), expected, "{mode:?}");
     }
 }
+
+#[test]
+fn rows_far_out_of_order_are_stored_and_deleted_once() {
+    let (frame, calls) = (Frame::Range(Some(200)), vec![count_rows(), call("sum")]);
+    for (mode, disorder) in MODES.into_iter().flat_map(|mode| [(mode, 110), (mode, 300)]) {
+        let (mut bench, mut rng) = (over(frame, false, calls.clone()).start(mode), StdRng::seed_from_u64(2));
+        let mut sent = Vec::new();
+        for clock in (0..900).map(|at| at + at / 300 * 1_000) {
+            // The first rows come in order, so a buffer changes its form in a step that also removes rows.
+            let time = clock - if clock % 1_300 < 200 { 0 } else { rng.random_range(0..disorder) };
+            sent.push((time, row([0, clock])));
+            bench.watermark(clock - disorder).unwrap();
+            bench.insert(0, time, row([0, clock])).unwrap();
+            if clock % 70 == 0 {
+                stored_rows(&mut bench);
+            }
+        }
+        sent.sort_by_key(|(time, _)| *time);
+        bench.watermark(10_000).unwrap();
+        assert_eq!(sorted(inserted(&mut bench)), expected(frame, &calls, &sent, true), "{mode:?}");
+        assert_eq!(stored_rows(&mut bench), 0);
+    }
+}

@@ -10,6 +10,7 @@ use keystead_stream::Result;
 use keystead_stream::engine::{CancelOnDrop, Cancellation};
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock, Mutex, Weak};
 
@@ -18,6 +19,19 @@ const PIECE_ROWS: usize = 8_192;
 /// The reader could not emit the rows of more threads.
 static THREADS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1).min(4));
+
+/// The files that a process decodes ahead at a time.
+const MOST_FILES: usize = 4;
+static FILES: AtomicUsize = AtomicUsize::new(0);
+
+/// One of [`MOST_FILES`].
+struct Permit;
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        FILES.fetch_sub(1, Relaxed);
+    }
+}
 
 pub(super) struct Decoded {
     pub(super) batch: Batch,
@@ -66,12 +80,16 @@ pub(super) struct Ahead {
     /// With their lengths, from the start of the window on.
     pieces: VecDeque<(usize, Arc<Mutex<Piece>>)>,
     piece_bytes: usize,
-    _running: CancelOnDrop,
+    _running: (CancelOnDrop, Permit),
 }
 
 impl Ahead {
-    /// `None` without a second core.
+    /// `None` without a second core or a permit.
     pub(super) fn start(records: impl Fn() -> Records, prepare: Option<&Prepare>, piece_bytes: usize) -> Option<Self> {
+        let (others, permit) = (FILES.fetch_add(1, Relaxed), Permit);
+        if others >= MOST_FILES {
+            return None;
+        }
         let (worker, cancellation) =
             (|| Worker { records: records(), prepare: prepare.cloned() }, Cancellation::default());
         let spawn = |_| {
@@ -86,7 +104,7 @@ impl Ahead {
             std::thread::Builder::new().name("keystead-decode".into()).spawn(work).ok().map(|_| sender)
         };
         let threads = Vec::from_iter((0..*THREADS).filter_map(spawn));
-        let (pieces, _running) = (VecDeque::new(), cancellation.on_drop());
+        let (pieces, _running) = (VecDeque::new(), (cancellation.on_drop(), permit));
         (!threads.is_empty()).then(|| Ahead { own: worker(), threads, pieces, piece_bytes, _running })
     }
 

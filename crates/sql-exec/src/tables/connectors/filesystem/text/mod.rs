@@ -3,6 +3,8 @@
 
 mod ahead;
 mod records;
+#[cfg(test)]
+mod tests;
 
 use super::{Scan, unreadable};
 use crate::tables::formats::{Format, bad, located};

@@ -257,7 +257,7 @@ impl Pages {
 mod tests {
     use super::super::cells::Table;
     use super::*;
-    use proptest::prelude::{RngCore, prop::test_runner};
+    use proptest::prelude::{Rng, prop::test_runner};
 
     #[test]
     fn a_table_with_pages_agrees_with_one_sorted_map() {

@@ -20,6 +20,7 @@ mod overlay_is_dropped;
 mod overload;
 mod overtaken_proposal;
 mod overwritten_entry;
+mod pacing;
 mod parked;
 mod peers;
 mod progress;
@@ -111,6 +112,8 @@ pub fn findings() -> Vec<Finding> {
         finding("write-skew", "rule: the check of a scan waits for locks", write_skew::scenario),
         finding("job-on-a-full-disk", "rule: a refused start is not repeated at once", full_disk::jobs),
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
+        finding("paced-connectors", "rule: other systems see the commit interval", pacing::other_systems),
+        finding("idle-subscribers", "rule: long polls leave room for other calls", pacing::idle_subscribers),
         finding("one-cut-link", "rule: what a majority can do goes on", progress::one_cut_link),
         finding("clock-jumps", "rule: time follows a majority's clocks", progress::clock_jumps),
         finding("slow-network", "rule: timeouts follow the round trip", progress::slow_network),

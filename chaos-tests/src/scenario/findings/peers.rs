@@ -5,6 +5,7 @@
 //! this harness includes gossip, bootstrap, gRPC, the router and client sessions.
 
 use super::injected::{freeze_views, repeat_steps};
+use super::pacing::{ECHO, TRICKLE, echo, trickle};
 use super::steps::ScriptResult;
 use crate::checks::{LeaderLog, Violation};
 use crate::machine::{Life, Machine};
@@ -51,13 +52,15 @@ pub(super) struct Setting {
     pub(super) round_trip: Option<Duration>,
     /// Whether the partition commits one command at a time.
     pub(super) is_serial: bool,
+    /// The calls that a peer handles for one connection, if not the usual number.
+    pub(super) calls: Option<usize>,
     /// All faults end at this time, and the run at five times that.
     pub(super) healed_at: Duration,
 }
 
 impl Default for Setting {
     fn default() -> Self {
-        Setting { peers: NAMES.len(), round_trip: None, is_serial: false, healed_at: HEALED_AT }
+        Setting { peers: NAMES.len(), round_trip: None, is_serial: false, calls: None, healed_at: HEALED_AT }
     }
 }
 
@@ -255,6 +258,7 @@ async fn peer(
     let adjust = move |settings: &mut keystead::node::NodeSettings| {
         settings.group.on_leader = Some(observer);
         settings.peer.grpc.keepalive = None;
+        settings.peer.max_handlers = setting.calls.unwrap_or(settings.peer.max_handlers);
         settings.log.segment_bytes = 128 << 10;
         settings.log.slack_bytes = 768 << 10;
         settings.parking.after = Some(QUIET);
@@ -263,7 +267,7 @@ async fn peer(
         }
     };
     let builder = Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter);
-    let failed = match builder.job(SLEEP, sleep_for).start().await {
+    let failed = match builder.pipeline(TRICKLE, trickle).pipeline(ECHO, echo).job(SLEEP, sleep_for).start().await {
         Ok(grid) => {
             director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));
             match grid.ended().await {

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Longer than any script.
 pub(super) const LASTING: Duration = Duration::from_secs(120);
 pub(super) const SETTING: Setting =
-    Setting { peers: NAMES.len(), round_trip: None, is_serial: false, healed_at: LASTING };
+    Setting { peers: NAMES.len(), round_trip: None, is_serial: false, calls: None, healed_at: LASTING };
 /// Until the leaders are where the placement wants them.
 pub(super) const SETTLING: Duration = Duration::from_secs(8);
 const HOUR_MS: i64 = 3_600_000;

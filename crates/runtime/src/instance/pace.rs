@@ -73,4 +73,11 @@ mod tests {
             [false, true, true, false, false]
         );
     }
+
+    #[test]
+    fn steps_beside_requests_grow_with_the_round_trip() {
+        let now = Instant::now();
+        let mut pace = Pace::new(MS..=MS, 0, now);
+        assert_eq!([1, 10, 75].map(|round_trip| pace.rows(100, round_trip * MS, now)), [512, 1_024, 4_096]);
+    }
 }

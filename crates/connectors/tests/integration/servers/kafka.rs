@@ -215,6 +215,26 @@ fn a_source_starts_at_a_time_an_offset_or_where_its_group_ended() {
 }
 
 #[test]
+fn the_groups_offsets_are_reported_once_for_rounds_that_are_close_together() {
+    let Some(topic) = Topic::new("reports", 1) else { return };
+    let grouped = || KafkaTopics::new(Kafka::new(&topic.servers).property("group.id", &topic.name), [&topic.name]);
+    let mut reader = FromKafka::<i64>::json(grouped().start_at(KafkaOffset::Earliest)).open(0, None).unwrap();
+    let (frozen, deadline) = (now(), Instant::now() + WAIT);
+    // A commit without new messages precedes each report.
+    for (number, is_reported) in [(1, true), (2, false), (3, false)] {
+        topic.send([(0, number)]);
+        while !matches!(reader.next(frozen).unwrap(), Next::Event(_)) {
+            assert!(Instant::now() < deadline, "the source has nothing");
+        }
+        assert_eq!(matches!(reader.next(frozen).unwrap(), Next::Commit), is_reported, "{number}");
+    }
+    assert!(matches!(reader.next(frozen + SECOND).unwrap(), Next::Commit));
+    assert!(matches!(reader.next(frozen + SECOND).unwrap(), Next::Pending));
+    let unread = || grouped().start_at(KafkaOffset::Group);
+    until(|| unread().check().is_ok() && topic.read(unread()).is_empty());
+}
+
+#[test]
 fn offsets_that_were_deleted_unread_stop_the_source() {
     let Some(topic) = Topic::new("retention", 1) else { return };
     topic.send((0..10).map(|n| (0, n)));

@@ -1,0 +1,127 @@
+//! Steps that are milliseconds apart must not burden other systems or other clients. All times are simulated.
+
+use super::peers::{Setting, direct_on};
+use crate::checks::Violation;
+use futures::future::join_all;
+use keystead::clock::{sleep, timeout};
+use keystead::error::Error;
+use keystead::stream::{BatchId, Next, Pipeline, Result, Sink, Source, SplitReader, Subscription, Timestamp};
+use std::cell::Cell;
+use std::time::Duration;
+
+/// The kind of pipeline that copies a [`Trickle`] to an external sink.
+pub(super) const TRICKLE: &str = "trickle";
+/// The kind of pipeline that copies pushed numbers to a subscription.
+pub(super) const ECHO: &str = "echo";
+const SECOND: Duration = Duration::from_secs(1);
+/// The default commit intervals that overlap a second.
+const INTERVALS: u32 = 21;
+
+// A simulation has one thread.
+thread_local! {
+    static POLLS: Cell<u32> = const { Cell::new(0) };
+    static BATCHES: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Has one event at each poll.
+#[derive(Clone, Copy)]
+struct Trickle {
+    is_cheap: bool,
+    has_event: bool,
+}
+
+impl Source for Trickle {
+    type Event = u64;
+
+    fn describe(&self) -> String {
+        TRICKLE.to_owned()
+    }
+
+    fn open(&self, _: u32, _: Option<&[u8]>) -> Result<Box<dyn SplitReader<u64>>> {
+        Ok(Box::new(*self))
+    }
+}
+
+impl SplitReader<u64> for Trickle {
+    fn next(&mut self, _: Timestamp) -> Result<Next<u64>> {
+        self.has_event = !self.has_event;
+        POLLS.set(POLLS.get() + u32::from(self.has_event));
+        Ok(if self.has_event { Next::Event(1) } else { Next::Pending })
+    }
+
+    fn checkpoint(&self) -> Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    fn is_cheap_to_poll(&self) -> bool {
+        self.is_cheap
+    }
+}
+
+struct Counted;
+
+impl Sink<u64> for Counted {
+    fn describe(&self) -> String {
+        "counted".to_owned()
+    }
+
+    fn publish(&self, _: &BatchId, _: Vec<(Timestamp, u64)>) -> Result<()> {
+        BATCHES.set(BATCHES.get() + 1);
+        Ok(())
+    }
+}
+
+pub(super) fn trickle(pipeline: &Pipeline, is_cheap: bool) {
+    let ones = pipeline.source("ones", Trickle { is_cheap, has_event: false });
+    ones.key_by(|one| *one).reduce("sum", |sum, one| sum + one).sink("out", Counted);
+}
+
+pub(super) fn echo(pipeline: &Pipeline, (): ()) {
+    pipeline.push::<u64>("in").sink("out", Subscription::new());
+}
+
+/// Only a source that allows it is polled more than once in a commit interval, and no sink is written more often.
+pub(super) fn other_systems(seed: u64) -> Vec<Violation> {
+    direct_on(Setting { peers: 1, ..Setting::default() }, seed, async |peers| {
+        let (pipelines, text) = (peers.connect(&[0]).await.pipelines(), |error: Error| error.to_string());
+        for is_cheap in [false, true] {
+            let pipeline = pipelines.launch(TRICKLE, &is_cheap).await.map_err(text)?;
+            sleep(SECOND / 2).await;
+            POLLS.set(0);
+            BATCHES.set(0);
+            sleep(SECOND).await;
+            let (polls, batches) = (POLLS.get(), BATCHES.get());
+            if (polls > INTERVALS) != is_cheap || !(1..=INTERVALS).contains(&batches) {
+                return Err(format!("a second had {polls} polls and {batches} batches (cheap to poll: {is_cheap})"));
+            }
+            pipeline.cancel().await.map_err(text)?;
+        }
+        Ok(())
+    })
+}
+
+/// A follower has more idle subscribers than the leader takes calls from it, and still forwards pushes.
+pub(super) fn idle_subscribers(seed: u64) -> Vec<Violation> {
+    const CALLS: usize = 96;
+    direct_on(Setting { calls: Some(CALLS), ..Setting::default() }, seed, async |peers| {
+        let follower = (peers.leader(&peers.connect(&[0, 1, 2]).await).await? + 1) % 3;
+        let (pipelines, text) = (peers.connect(&[follower]).await.pipelines(), |error: Error| error.to_string());
+        let idle = pipelines.launch_as("idle", ECHO, &()).await.map_err(text)?;
+        let mut pusher = pipelines.launch(ECHO, &()).await.map_err(text)?.pusher("in", "p");
+        let subscribers = join_all((0..2 * CALLS).map(|_| async { idle.subscribe::<u64>("out").next().await }));
+        let pushes = async {
+            sleep(SECOND / 2).await;
+            for number in 0..15_u64 {
+                pusher.send(&number).await.map_err(text)?;
+                let flushed = timeout(SECOND / 8, pusher.flush()).await;
+                flushed.map_err(|_| format!("push {number} waited behind subscribers"))?.map_err(text)?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            ended = subscribers => Err(format!("the idle subscribers have ended: {:?}", ended[0])),
+            result = pushes => result,
+        }
+    })
+}

@@ -1,6 +1,6 @@
 //! The optimizer of 0.1.1, which has DataFusion's rules without corrections.
 //!
-//! Its plans are used only to recognise the statement of a saved job, whose state would not fit today's plan.
+//! Its plans serve saved jobs whose state would not fit today's plan, and jobs that peers of 0.1.1 could not run.
 
 use super::errors::{carry, explain_error};
 use super::optimize::Rules;

@@ -1,10 +1,13 @@
 //! The rows that `ARRAY(query)` aggregates. Only planning shows how many columns the query has.
 
 use super::{carry, columns, filter, numbered, project, unsupported};
+use crate::syntax::visit;
 use datafusion::common::Result;
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, LogicalPlanBuilder, ScalarUDF, SortExpr, lit};
 use datafusion::sql::sqlparser::ast::{self, Ident, OrderByExpr, OrderByKind, SelectItem, SetExpr, TableFactor};
+use keystead_stream::Error;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// A subquery with this alias gives the element as `$0`, and its sort keys as `$1`, `$2`, ...
@@ -36,6 +39,9 @@ impl Elements {
         let (mut keys, mut added, mut is_distinct) = (sort_keys(&subquery).to_vec(), 0, false);
         if let SetExpr::Select(select) = &mut *subquery.body {
             is_distinct = select.distinct == Some(ast::Distinct::Distinct);
+            for key in keys.iter_mut().filter(|key| !matches!(key.expr, ast::Expr::Identifier(_))) {
+                visit(&mut key.expr, &mut Aliases { items: &select.projection, context, depth: 0 }).map_err(carry)?;
+            }
             added = keys.iter_mut().map(|key| usize::from(select_key(&mut key.expr, &mut select.projection))).sum();
         }
         if is_distinct && let Some(order) = &mut subquery.order_by {
@@ -60,6 +66,45 @@ impl Elements {
         let element = if fields.len() == 1 { fields.remove(0) } else { self.0.call(fields) };
         let values = [element].into_iter().chain(order.into_iter().map(|key| key.expr));
         project(rows, values.enumerate().map(|(at, value)| value.alias(format!("${at}"))).collect())
+    }
+}
+
+/// Expands the aliases in a sort key, which hide columns there but not in the select list.
+struct Aliases<'a> {
+    items: &'a [SelectItem],
+    context: &'a dyn RelationPlannerContext,
+    /// Within an aggregate or a subquery, which see the columns.
+    depth: usize,
+}
+
+impl ast::VisitorMut for Aliases<'_> {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
+        // The end of the expression that holds it undoes this.
+        self.depth = self.depth.max(1);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
+        let aggregate = |name: String| self.context.context_provider().get_aggregate_meta(&name.to_lowercase());
+        let aggregates = matches!(expr, ast::Expr::Function(call) if aggregate(call.name.to_string()).is_some());
+        self.depth += usize::from(self.depth > 0 || aggregates);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
+        let aliased = self.items.iter().find_map(|item| match (item, &*expr) {
+            (SelectItem::ExprWithAlias { expr, alias }, ast::Expr::Identifier(name)) => {
+                (alias.value == name.value).then_some(expr)
+            }
+            _ => None,
+        });
+        if let Some(aliased) = aliased.filter(|_| self.depth == 0) {
+            *expr = ast::Expr::Nested(Box::new(aliased.clone()));
+        }
+        self.depth = self.depth.saturating_sub(1);
+        keystead_sql_exec::budget::check().map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
 }
 

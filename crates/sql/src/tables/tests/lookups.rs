@@ -39,15 +39,18 @@ fn the_time_may_be_the_right_tables_processing_time() {
 
 #[test]
 fn files_are_read_again_after_the_interval_and_a_retraction_has_what_its_row_matched() {
-    for (option, last) in
-        [("'lookup.full-cache.periodic-reload.interval' = '1 min'", "3|new"), ("'lookup.cache' = 'FULL'", "3|old")]
-    {
+    for (option, last) in [
+        ("'lookup.full-cache.periodic-reload.interval' = '1 min'", "3|new"),
+        // It begins after the load.
+        ("'source.monitor-interval' = '40 s'", "3|new"),
+        ("'lookup.cache' = 'FULL'", "3|old"),
+    ] {
         let dir = tempfile::tempdir().unwrap();
         let tables = tables("+I,1,7; +I,2,7; +I,3,7; -D,1,7", dir.path(), &format!("'format' = 'csv', {option}"));
         let plan = plan(&format!("{tables} {JOIN}")).unwrap();
         let mut harness = start(&plan, Setup::batched()).unwrap();
         for line in ["old,7", "new,7"] {
-            fs::write(dir.path().join("f"), line).unwrap();
+            fs::write(dir.path().join("f"), "other,8\n".repeat(20_000) + line).unwrap();
             harness.read("scan-s", 1).unwrap();
             harness.advance_time(Duration::from_secs(40)).unwrap();
         }
@@ -70,4 +73,13 @@ fn files_that_cannot_be_loaded_stop_the_job_under_any_error_policy() {
         let error = query(&format!("SET 'pipeline.on-error' = 'dead-letter'; {tables} {JOIN}")).unwrap_err();
         assert!(error.kind() == kind && error.to_string().contains(part), "{error}");
     }
+}
+
+#[test]
+fn a_key_with_too_many_rows_is_refused_when_it_is_looked_up() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("f"), format!("{},7\n", "a".repeat(1_000)).repeat(1_100) + "b,8\n").unwrap();
+    let joined = |change| query(&format!("{} {JOIN}", tables(change, dir.path(), "'format' = 'csv'")));
+    assert_eq!(joined("+I,1,8").unwrap(), ["1|b"]);
+    assert!(joined("+I,1,7").is_err_and(|error| error.cause().contains("more than 1 MiB")));
 }

@@ -11,7 +11,7 @@ use keystead_stream::engine::Cancellation;
 use keystead_stream::{Error, ErrorKind, Next, Result, Timestamp};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const CACHE: &str = "lookup.cache";
 const STRATEGY: &str = "lookup.full-cache.reload-strategy";
@@ -21,6 +21,8 @@ pub(super) const OPTIONS: [&str; 4] = [CACHE, STRATEGY, INTERVAL, MAX_SIZE];
 const MONITOR_INTERVAL: &str = "source.monitor-interval";
 
 const USUAL_MAX_BYTES: u64 = 128 << 20;
+/// A lookup decodes all rows of its key, which takes many times this memory.
+const MOST_BYTES_OF_KEY: usize = 1 << 20;
 /// About what the hash table and the allocator add to a key.
 const BYTES_PER_KEY: usize = 112;
 
@@ -87,10 +89,18 @@ impl Cache {
         // The old rows go first, so that the limit also holds during a reload.
         loaded.take_if(|(since, _)| self.options.interval.is_some_and(|interval| now >= *since + interval));
         if loaded.is_none() {
-            *loaded = Some((now, self.load(now).map_err(of_whole_table)?));
+            // The interval begins after the load, or a slow one would be repeated at every step.
+            #[expect(clippy::disallowed_methods, reason = "files are outside the simulation")]
+            let began = Instant::now();
+            let rows = self.load(now).map_err(of_whole_table)?;
+            *loaded = Some((now + began.elapsed(), rows));
         }
         let mut values = Vec::new();
         if let Some(encoded) = loaded.as_ref().and_then(|(_, rows)| rows.get(key)) {
+            if encoded.len() > MOST_BYTES_OF_KEY {
+                let error = self.table.invalid("the rows for one key of a lookup take more than 1 MiB");
+                return Err(of_whole_table(error.with_remedy("compare more of its columns with `=` in ON")));
+            }
             codec::read_row(encoded, &mut values)?;
         }
         drop(loaded);

@@ -123,7 +123,8 @@ impl Session {
             _ => (self.plan(statement, &objects, parameters)?, None),
         };
         let state = savepoint.map(|savepoint| self.explain_restore(&savepoint, &plan)).transpose()?;
-        Ok([lines(planner::explain(&plan)), state.unwrap_or_default()].concat())
+        let warnings = if plan.is_downgraded { self.plan_warnings(&plan, &[]) } else { Vec::new() };
+        Ok([lines(planner::explain(&plan)), warnings, state.unwrap_or_default()].concat())
     }
 
     /// The result that a statement would have, without its rows and without running anything.

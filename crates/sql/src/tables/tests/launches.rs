@@ -94,6 +94,9 @@ async fn a_correction_that_older_peers_lack_is_left_out_with_a_warning() {
     let (grid, (plain, warns)) = (mixed(), launch_script(&mixed(), &script("TIME")).await);
     assert!(!warns);
     assert_eq!(launch_script(&grid, &script("TIME(3)")).await, (plain.clone(), true));
+    let explained = run(&grid, &script("TIME(3)").replace("INSERT", "EXPLAIN INSERT")).await.unwrap();
+    let tells = |it: &Reply| matches!(it, Reply::Rows(rows) if rows.iter().any(|row| row.1.contains("plan of 0.1.1")));
+    assert!(explained.iter().any(tells));
     grid.has_older_peers.store(false, Relaxed);
     assert_eq!(launch_script(&grid, &script("TIME(3)")).await, (plain, true));
     grid.job.lock().take();

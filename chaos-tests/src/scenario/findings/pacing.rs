@@ -5,7 +5,9 @@ use crate::checks::Violation;
 use futures::future::join_all;
 use keystead::clock::{sleep, timeout};
 use keystead::error::Error;
-use keystead::stream::{BatchId, Next, Pipeline, Result, Sink, Source, SplitReader, Subscription, Timestamp};
+use keystead::stream::{
+    BatchId, ErrorKind, Next, Pipeline, Result, Sink, Source, SplitReader, Subscription, Timestamp,
+};
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -13,6 +15,8 @@ use std::time::Duration;
 pub(super) const TRICKLE: &str = "trickle";
 /// The kind of pipeline that copies pushed numbers to a subscription.
 pub(super) const ECHO: &str = "echo";
+/// The kind of pipeline whose stage takes nothing of its [`Trickle`].
+pub(super) const STALLED: &str = "stalled";
 const SECOND: Duration = Duration::from_secs(1);
 /// The default commit intervals that overlap a second.
 const INTERVALS: u32 = 21;
@@ -76,6 +80,12 @@ pub(super) fn trickle(pipeline: &Pipeline, is_cheap: bool) {
     ones.key_by(|one| *one).reduce("sum", |sum, one| sum + one).sink("out", Counted);
 }
 
+pub(super) fn stalled(pipeline: &Pipeline, (): ()) {
+    let ones = pipeline.source("ones", Trickle { is_cheap: true, has_event: false });
+    let refuse = |_| Err(keystead::stream::Error::new(ErrorKind::Unavailable, "the service is down"));
+    ones.key_by(|one| *one).reduce("sum", |sum, one| sum + one).try_map(refuse).sink("out", Counted);
+}
+
 pub(super) fn echo(pipeline: &Pipeline, (): ()) {
     pipeline.push::<u64>("in").sink("out", Subscription::new());
 }
@@ -97,6 +107,20 @@ pub(super) fn other_systems(seed: u64) -> Vec<Violation> {
             pipeline.cancel().await.map_err(text)?;
         }
         Ok(())
+    })
+}
+
+/// A source whose batches are not acknowledged falls back to the commit interval, so that its window lasts.
+pub(super) fn stalled_receiver(seed: u64) -> Vec<Violation> {
+    direct_on(Setting { peers: 1, ..Setting::default() }, seed, async |peers| {
+        peers.connect(&[0]).await.pipelines().launch(STALLED, &()).await.map_err(|error| error.to_string())?;
+        sleep(SECOND).await;
+        POLLS.set(0);
+        sleep(SECOND).await;
+        match POLLS.get() {
+            1..=INTERVALS => Ok(()),
+            polls => Err(format!("a second had {polls} polls")),
+        }
     })
 }
 

@@ -3,6 +3,7 @@
 //! It is built from the shard's committed rows and dropped whole when the run ends. Nothing leaves it (records,
 //! acknowledgements, promises, sink output) before the step that produced it has been committed.
 
+mod account;
 mod attempt;
 mod follow;
 mod older;

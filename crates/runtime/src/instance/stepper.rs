@@ -1,5 +1,6 @@
 //! Decides when an instance's stages run, commits their steps one at a time, and releases what each step produced.
 
+use super::account::Account;
 use super::follow::MapReader;
 use super::oversized::Oversized;
 use super::pace::Pace;
@@ -16,21 +17,17 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::Result;
 use keystead_base::flow::Backoff;
 use keystead_base::planted::{Bug, planted};
-use keystead_partition::Memory;
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Shards, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Delivered outbox rows are deleted by the next step, or by a commit of their own after this time.
 const TRIM_AFTER: Duration = Duration::from_secs(1);
 /// Further stages wait for the next step when a commit has this size.
 const COMMIT_BYTES: usize = 1 << 20;
-/// The cache budget of one pipeline on a peer without a memory limit.
-const CACHE_BYTES: usize = 512 << 20;
 /// The wall clock is read again after this time, since it may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
@@ -76,30 +73,6 @@ pub(super) struct Stepper<'a> {
     account: Account,
 }
 
-/// The memory of caches and timers, in the peer's account.
-struct Account {
-    memory: Arc<Memory>,
-    bytes: usize,
-    /// The caches of the pipeline on this peer, and this instance's part of them.
-    all_cached: Arc<AtomicUsize>,
-    cached: usize,
-}
-
-impl Account {
-    /// Returns the size of all caches.
-    fn set_cached(&mut self, bytes: usize) -> usize {
-        let change = bytes.wrapping_sub(std::mem::replace(&mut self.cached, bytes));
-        self.all_cached.fetch_add(change, Relaxed).wrapping_add(change)
-    }
-}
-
-impl Drop for Account {
-    fn drop(&mut self) {
-        self.memory.account(self.bytes, 0);
-        self.set_cached(0);
-    }
-}
-
 impl<'a> Stepper<'a> {
     pub async fn load(instance: &'a Instance, split: &SplitRow) -> Result<Self, Stop> {
         let (endpoint, layout) = (&instance.endpoint, instance.layout());
@@ -113,12 +86,7 @@ impl<'a> Stepper<'a> {
         }
         let now = Instant::now();
         let schedules = stages.iter().map(|_| Schedule::new(Some(now))).collect();
-        let account = Account {
-            memory: host.rows.memory().clone(),
-            bytes: 0,
-            all_cached: instance.pipeline.cached_bytes.clone(),
-            cached: 0,
-        };
+        let account = Account::new(host.rows.memory().clone(), instance.pipeline.cached_bytes.clone());
         let pace = Pace::new(layout.least_interval()..=layout.commit_interval(), endpoint.port.requests(), now);
         Ok(Stepper { instance, host, stages, schedules, trims: None, pace, next_step: now, first: 0, account })
     }
@@ -404,12 +372,8 @@ impl<'a> Stepper<'a> {
     }
 
     async fn limit_caches(&mut self) -> Result<()> {
-        let total = self.account.memory.limit().map_or(CACHE_BYTES, |limit| (limit / 16) as usize);
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        // Without a memory limit, a shard with hot keys may use what the others leave.
-        while (self.account.set_cached(cached(&self.stages)) > total || self.account.memory.limit().is_some())
-            && self.account.cached > total / self.instance.layout().shards as usize
-        {
+        while !self.account.admit_caches(cached(&self.stages), self.instance.layout().shards) {
             // Freeing a large cache takes too long for the thread that serves requests.
             let mut stages = std::mem::take(&mut self.stages);
             let job = move |_: &Heartbeat| {
@@ -420,8 +384,7 @@ impl<'a> Stepper<'a> {
             };
             self.stages = self.instance.pipeline.pool.compute(job).await?;
         }
-        let bytes = cached(&self.stages) + self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum::<usize>();
-        self.account.memory.account(std::mem::replace(&mut self.account.bytes, bytes), bytes);
+        self.account.report(self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum());
         Ok(())
     }
 }

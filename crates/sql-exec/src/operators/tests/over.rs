@@ -175,7 +175,7 @@ fn rows_far_out_of_order_are_stored_and_deleted_once() {
         let (mut bench, mut rng) = (over(frame, false, calls.clone()).start(mode), StdRng::seed_from_u64(2));
         let mut sent = Vec::new();
         for clock in (0..900).map(|at| at + at / 300 * 1_000) {
-            // The first rows come in order, so a buffer changes its form in a step that also removes rows.
+            // The first rows come in order, so a buffer has committed rows when it changes its form.
             let time = clock - if clock % 1_300 < 200 { 0 } else { rng.random_range(0..disorder) };
             sent.push((time, row([0, clock])));
             bench.watermark(clock - disorder).unwrap();
@@ -185,6 +185,21 @@ fn rows_far_out_of_order_are_stored_and_deleted_once() {
             }
         }
         sent.sort_by_key(|(time, _)| *time);
+        bench.watermark(10_000).unwrap();
+        assert_eq!(sorted(inserted(&mut bench)), expected(frame, &calls, &sent, true), "{mode:?}");
+        assert_eq!(stored_rows(&mut bench), 0);
+    }
+}
+
+#[test]
+fn a_buffer_that_changes_its_form_keeps_the_removals_of_that_step() {
+    let (frame, calls) = (Frame::Range(Some(200)), vec![count_rows(), call("sum")]);
+    // One timer removes three rows, and then searches more rows of equal time than the compact form allows.
+    let sent = Vec::from_iter((0..60).map(|at| (at.min(3), row([0, at]))));
+    for mode in MODES {
+        let mut bench = over(frame, false, calls.clone()).start(mode);
+        sent.iter().for_each(|(time, row)| bench.insert(0, *time, row.clone()).unwrap());
+        assert!(stored_rows(&mut bench) >= sent.len());
         bench.watermark(10_000).unwrap();
         assert_eq!(sorted(inserted(&mut bench)), expected(frame, &calls, &sent, true), "{mode:?}");
         assert_eq!(stored_rows(&mut bench), 0);

@@ -63,5 +63,12 @@ fn rows_keep_their_order_through_quoted_line_breaks_bad_rows_and_checkpoints() {
         assert_eq!(found.iter().zip(&expected).find(|(found, expected)| found != expected), None, "{format}");
         assert_eq!(found.len(), expected.len());
         assert!(ahead > 100 || std::thread::available_parallelism().unwrap().get() == 1, "{ahead}");
+
+        // The limit is the process's, so a test of its own would take this one's permit.
+        let mut readers = Vec::from_iter((0..7).map(|_| open(None)));
+        let decoding = readers
+            .iter_mut()
+            .map(|reader| (0..200).any(|_| reader.next(Timestamp(0)).is_ok() && reader.take_prepared().is_some()));
+        assert!(decoding.filter(|is_ahead| *is_ahead).count() <= 4);
     }
 }

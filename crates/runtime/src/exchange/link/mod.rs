@@ -105,3 +105,6 @@ impl Link {
         queue.is_sending.then_some(messages)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -114,6 +114,7 @@ pub fn findings() -> Vec<Finding> {
         finding("cancelled-pipeline", "rule: deleted rows are no new start", whole_peers::cancelled_pipeline),
         finding("paced-connectors", "rule: other systems see the commit interval", pacing::other_systems),
         finding("stalled-receiver", "rule: small batches do not fill a window", pacing::stalled_receiver),
+        finding("own-clients", "a subscriber made the steps of all pipelines small", pacing::own_clients),
         finding("idle-subscribers", "rule: long polls leave room for other calls", pacing::idle_subscribers),
         finding("one-cut-link", "rule: what a majority can do goes on", progress::one_cut_link),
         finding("clock-jumps", "rule: time follows a majority's clocks", progress::clock_jumps),

@@ -8,6 +8,7 @@ use keystead::error::Error;
 use keystead::stream::{
     BatchId, ErrorKind, Next, Pipeline, Result, Sink, Source, SplitReader, Subscription, Timestamp,
 };
+use keystead::types::{KeyCodec, ValueCodec};
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -17,6 +18,9 @@ pub(super) const TRICKLE: &str = "trickle";
 pub(super) const ECHO: &str = "echo";
 /// The kind of pipeline whose stage takes nothing of its [`Trickle`].
 pub(super) const STALLED: &str = "stalled";
+/// The kind of pipeline that writes [`BURST`] rows for each event of a [`Trickle`].
+pub(super) const BURSTS: &str = "bursts";
+const BURST: u32 = 2_000;
 const SECOND: Duration = Duration::from_secs(1);
 /// The default commit intervals that overlap a second.
 const INTERVALS: u32 = 21;
@@ -86,6 +90,11 @@ pub(super) fn stalled(pipeline: &Pipeline, (): ()) {
     ones.key_by(|one| *one).reduce("sum", |sum, one| sum + one).try_map(refuse).sink("out", Counted);
 }
 
+pub(super) fn bursts(pipeline: &Pipeline, (): ()) {
+    let keys = pipeline.source("ones", Trickle { is_cheap: false, has_event: false }).flat_map(|_| 0..BURST);
+    keys.key_by(|key| *key).reduce("sum", |sum, key| sum + key).flat_map(|_| None::<u64>).sink("out", Counted);
+}
+
 pub(super) fn echo(pipeline: &Pipeline, (): ()) {
     pipeline.push::<u64>("in").sink("out", Subscription::new());
 }
@@ -121,6 +130,32 @@ pub(super) fn stalled_receiver(seed: u64) -> Vec<Violation> {
             1..=INTERVALS => Ok(()),
             polls => Err(format!("a second had {polls} polls")),
         }
+    })
+}
+
+/// Requests make steps small only in their own partition. A subscriber's, for one, go to the meta group.
+pub(super) fn own_clients(seed: u64) -> Vec<Violation> {
+    direct_on(Setting { peers: 1, ..Setting::default() }, seed, async |peers| {
+        let (client, text) = (peers.connect(&[0]).await, |error: Error| error.to_string());
+        client.create_map("read", KeyCodec::Utf8, ValueCodec::I64, 0).await.map_err(text)?;
+        client.pipelines().launch(BURSTS, &()).await.map_err(text)?;
+        let applied = async || client.partitions().await.map(|all| all[0].applied).map_err(text);
+        for reads_map in [false, true] {
+            for _ in 0..60 {
+                client.pipelines().list().await.map_err(text)?;
+                if reads_map {
+                    client.get("read", "key").await.map_err(text)?;
+                }
+            }
+            let before = applied().await?;
+            sleep(SECOND / 2).await;
+            // A burst takes one large step, or four small ones.
+            let entries = applied().await? - before;
+            if (entries > INTERVALS.into()) != reads_map {
+                return Err(format!("half a second had {entries} entries (reads of the partition: {reads_map})"));
+            }
+        }
+        Ok(())
     })
 }
 

@@ -5,7 +5,7 @@
 //! this harness includes gossip, bootstrap, gRPC, the router and client sessions.
 
 use super::injected::{freeze_views, repeat_steps};
-use super::pacing::{ECHO, STALLED, TRICKLE, echo, stalled, trickle};
+use super::pacing::{BURSTS, ECHO, STALLED, TRICKLE, bursts, echo, stalled, trickle};
 use super::steps::ScriptResult;
 use crate::checks::{LeaderLog, Violation};
 use crate::machine::{Life, Machine};
@@ -268,6 +268,7 @@ async fn peer(
     };
     let builder = Grid::builder().config(config).ports(ports).adjust(adjust).pipeline(COUNTER, counter);
     let builder = builder.pipeline(TRICKLE, trickle).pipeline(STALLED, stalled).pipeline(ECHO, echo);
+    let builder = builder.pipeline(BURSTS, bursts);
     let failed = match builder.job(SLEEP, sleep_for).start().await {
         Ok(grid) => {
             director.nodes.borrow_mut().insert(at, Arc::downgrade(grid.node()));

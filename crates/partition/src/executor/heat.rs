@@ -57,6 +57,10 @@ impl Heat {
         }
     }
 
+    pub(super) fn commands(&self) -> u64 {
+        self.commands.load(Relaxed)
+    }
+
     /// Records a command that was rejected because the queue was too long.
     pub fn refused(&self) {
         self.refused.fetch_add(1, Relaxed);

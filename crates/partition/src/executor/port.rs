@@ -22,7 +22,6 @@ use keystead_transactions::limits::LOCK_WAIT;
 use keystead_transactions::stored;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// An entry with this many bytes or rows takes no further commit.
@@ -117,7 +116,7 @@ impl RunPort {
 
     /// The number of requests that the partition has answered here.
     pub fn requests(&self) -> u64 {
-        self.direct.stats.commands.load(Relaxed)
+        self.direct.heat.commands()
     }
 
     /// Whether the run has ended, or the partition is sealed.

@@ -11,6 +11,12 @@ fn writes_in(jobs: &VecDeque<BoxedJob>) -> usize {
     jobs.iter().filter(|job| !job.request.op.is_read()).count()
 }
 
+/// Fills the backlog up to `most` commands. The rest stay in the bounded mailbox, which gives callers backpressure.
+pub(super) fn take_waiting(jobs: &mut mpsc::Receiver<BoxedJob>, backlog: &mut VecDeque<BoxedJob>, most: usize) {
+    let room = most.saturating_sub(backlog.len());
+    backlog.extend(std::iter::from_fn(|| jobs.try_recv().ok()).take(room));
+}
+
 impl Run {
     /// Whether enough commands are queued to start a turn.
     ///
@@ -35,8 +41,7 @@ impl Run {
         if writes == 0 || !self.transactions.locks.is_empty() || !self.pacer.lacks_cpu() {
             return None;
         }
-        let room = self.config.max_turn.saturating_sub(backlog.len());
-        backlog.extend(std::iter::from_fn(|| jobs.try_recv().ok()).take(room));
+        take_waiting(jobs, backlog, self.config.max_turn);
         if backlog.len() >= self.config.max_turn {
             return None;
         }

@@ -2,6 +2,7 @@
 
 use super::super::rows::{self, PartitionRow};
 use super::super::sessions::Sessions;
+use super::batching::take_waiting;
 use super::derived::indexes::Indexes;
 use super::derived::journals::Journals;
 use super::direct::DirectReader;
@@ -270,6 +271,8 @@ impl Run {
                 }
                 Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
                     committed_last = true;
+                    // The next branch is not reached while commits keep coming.
+                    take_waiting(jobs, backlog, most);
                     if let Err(ended) = self.take_commit(commit, waiter, true).await {
                         return ended;
                     }
@@ -281,13 +284,7 @@ impl Run {
                 }
                 () = std::future::ready(()), if ready => {
                     committed_last = false;
-                    // Take at most one turn's worth. The rest stays in the bounded mailbox, which gives callers
-                    // backpressure.
-                    while backlog.len() < most
-                        && let Ok(job) = jobs.try_recv()
-                    {
-                        backlog.push_back(job);
-                    }
+                    take_waiting(jobs, backlog, most);
                     let rest = backlog.split_off(most.min(backlog.len()));
                     let turn = std::mem::replace(backlog, rest);
                     if let Err(ended) = self.turn(turn, backlog).await {

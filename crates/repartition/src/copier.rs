@@ -1,6 +1,7 @@
 //! Sends a parent's rows to its children: a fuzzy scan, and then the changes since its start until the seal.
 
 use crate::messages::{Courier, End, Message, Part, Piece, Plan, Row};
+use crate::step_lead::StepLead;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, try_join_all};
@@ -21,6 +22,8 @@ const CLOSE_BYTES: usize = 256 << 10;
 /// With more changes in a round of the scan, the parent's writes are slowed. The record of changes has a limit.
 const SCAN_LAG_BYTES: usize = 8 << 20;
 const MAX_BRAKE_MS: u64 = 128;
+/// The scan sends this many bytes for each byte of steps. Even if every step adds rows, it then ends.
+const SCAN_SHARE: usize = 2;
 /// Longer than a failover of the child.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between rounds while the copy waits for the seal.
@@ -83,6 +86,8 @@ pub struct Copier {
     pub sender: (PartitionId, RunId),
     /// Where it reports.
     pub state: Arc<CopyState>,
+    /// How far the parent's pipelines are ahead.
+    pub lead: Arc<StepLead>,
 }
 
 fn size_of((row, value): &Row) -> usize {
@@ -99,10 +104,12 @@ impl Copier {
         loop {
             let mut rows;
             (rows, cursor) = self.rows.scan(cursor).await?;
+            let scanned: usize = rows.iter().map(size_of).sum();
             let changes = self.rows.changes(PIECE_BYTES)?;
             self.state.adapt_brake(changes.iter().map(size_of).sum::<usize>() > SCAN_LAG_BYTES);
             rows.extend(changes);
             self.send(&mut numbers, &rows, None).await?;
+            self.lead.reduce(scanned / SCAN_SHARE);
             if cursor.is_none() {
                 break;
             }
@@ -123,6 +130,7 @@ impl Copier {
             if end.is_some() {
                 return Ok(());
             }
+            self.lead.reduce(CLOSE_BYTES / 2);
             self.state.is_close.store(is_close, Relaxed);
             (before, pause) = (bytes, if bytes < CLOSE_BYTES / 4 { ROUND_PAUSE } else { Duration::ZERO });
         }
@@ -174,6 +182,7 @@ mod tests {
     use keystead_base::types::SlotRange;
     use keystead_base::types::transaction::Step;
     use std::sync::Mutex;
+    use std::sync::atomic::AtomicUsize;
 
     /// Has this many changed bytes in each round, and notes the brake before each.
     struct Rounds {
@@ -207,17 +216,55 @@ mod tests {
         }
     }
 
+    async fn copy_until_it_fails(rows: impl Parent, state: Arc<CopyState>, lead: Arc<StepLead>) {
+        let part = |id| vec![Part { id: PartitionId(id), slots: SlotRange::ALL }];
+        let (rows, plan) = (Box::new(rows), Plan { change: 1, parents: part(0), children: part(1) });
+        let copier = Copier { rows, courier: Arc::new(Takes), plan, sender: (PartitionId(0), RunId(1)), state, lead };
+        let (_seal, sealed) = oneshot::channel();
+        copier.run(sealed).await.unwrap_err();
+    }
+
+    /// Has 100 rows of 1 MiB to scan, and a pipeline that makes as many steps of 1 MiB as it may.
+    struct Busy {
+        lead: Arc<StepLead>,
+        steps: Arc<AtomicUsize>,
+    }
+
+    impl Parent for Busy {
+        fn scan(&self, after: Option<Bytes>) -> BoxFuture<'_, Result<(Vec<Row>, Option<Bytes>)>> {
+            while self.lead.try_add(1 << 20) {
+                self.steps.fetch_add(1, Relaxed);
+            }
+            let scanned = match after.map_or(0, |after| after[0]) {
+                100 => Err(Error::internal("no more rows")),
+                done => Ok((vec![(Bytes::new(), Some(vec![0; 1 << 20].into()))], Some(vec![done + 1].into()))),
+            };
+            async { scanned }.boxed()
+        }
+
+        fn changes(&self, _: usize) -> Result<Vec<Row>> {
+            Ok(Vec::new())
+        }
+
+        fn for_child(&self, _: Part, _: &Row) -> Result<Option<Row>> {
+            Ok(None)
+        }
+    }
+
+    #[tokio::test]
+    async fn pipelines_write_half_as_much_as_the_scan_sends() {
+        let (lead, steps) = (Arc::<StepLead>::default(), Arc::<AtomicUsize>::default());
+        copy_until_it_fails(Busy { lead: lead.clone(), steps: steps.clone() }, Arc::default(), lead).await;
+        assert!((50..=55).contains(&steps.load(Relaxed)), "{steps:?}");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_brake_tightens_while_the_copy_gains_nothing_and_is_released_once_it_has_caught_up() {
         let (state, brakes) = (Arc::<CopyState>::default(), Arc::<Mutex<Vec<u128>>>::default());
         let (behind, close) = (2 * CLOSE_BYTES, CLOSE_BYTES / 2);
         let bytes = vec![0, behind, behind, behind, behind, close, 0, 0, 0];
-        let rows = Box::new(Rounds { bytes, state: state.clone(), brakes: brakes.clone() });
-        let part = |id| vec![Part { id: PartitionId(id), slots: SlotRange::ALL }];
-        let plan = Plan { change: 1, parents: part(0), children: part(1) };
-        let copier = Copier { rows, courier: Arc::new(Takes), plan, sender: (PartitionId(0), RunId(1)), state };
-        let (_seal, sealed) = oneshot::channel();
-        copier.run(sealed).await.unwrap_err();
+        copy_until_it_fails(Rounds { bytes, state: state.clone(), brakes: brakes.clone() }, state, Arc::default())
+            .await;
         assert_eq!(*brakes.lock().unwrap(), [0, 0, 0, 1, 2, 4, 4, 2, 1, 0]);
     }
 }

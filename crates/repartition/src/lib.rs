@@ -13,8 +13,10 @@ mod coordinator;
 mod copier;
 mod filling;
 mod messages;
+mod step_lead;
 
 pub use coordinator::coordinate;
 pub use copier::{Copier, CopyState, Parent};
 pub use filling::Filling;
 pub use messages::{Courier, End, Message, Part, Piece, Plan, Progress, Row, Sealed, decode, encode};
+pub use step_lead::StepLead;

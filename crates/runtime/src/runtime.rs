@@ -69,9 +69,7 @@ pub(super) struct Env {
 impl Env {
     /// Commits, within the peer's budget for bytes in flight. Pipelines do so through their gate.
     pub async fn commit(&self, port: &ShardPort, commit: Commit) -> Result<()> {
-        let values = commit.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
-        let bytes = commit.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>();
-        let permit = self.in_flight.acquire_many(bytes.min(IN_FLIGHT_BYTES) as u32).await;
+        let permit = self.in_flight.acquire_many(commit.bytes().min(IN_FLIGHT_BYTES) as u32).await;
         let mut committing = std::pin::pin!(port.commit(commit));
         if let Ok(result) = clock::timeout(STALLED_AFTER, &mut committing).await {
             return result;

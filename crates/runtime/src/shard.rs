@@ -145,6 +145,10 @@ impl ShardPort {
         self.port.confirm_entries().await
     }
 
+    pub async fn keep_pace_with_copy(&self, bytes: usize) {
+        self.port.keep_pace_with_copy(bytes).await;
+    }
+
     pub fn requests(&self) -> u64 {
         self.port.requests()
     }

@@ -17,11 +17,12 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{Eviction, MapDescriptor, RunId, Slot, StoredValue, Value};
 use keystead_raft::{Confirmer, Group};
+use keystead_repartition::StepLead;
 use keystead_stream::engine::rows::Writes;
 use keystead_transactions::limits::LOCK_WAIT;
 use keystead_transactions::stored;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// An entry with this many bytes or rows takes no further commit.
@@ -43,6 +44,14 @@ pub struct Commit {
     pub is_restoring: bool,
 }
 
+impl Commit {
+    /// The size of its rows and map values.
+    pub fn bytes(&self) -> usize {
+        let values = self.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
+        self.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>()
+    }
+}
+
 /// A put, or without a value a delete, of a map's entry.
 pub struct MapWrite {
     pub slot: Slot,
@@ -61,6 +70,7 @@ pub struct RunPort {
     pub run: RunId,
     /// Changes when a journal has grown.
     pub journals: watch::Receiver<()>,
+    lead: watch::Receiver<Weak<StepLead>>,
     group: Arc<Group>,
     confirmer: Arc<Confirmer>,
     pub(super) direct: Arc<DirectReader>,
@@ -69,6 +79,12 @@ pub struct RunPort {
 }
 
 impl RunPort {
+    /// Waits while a step of this size would run too far ahead of the copy of a split or merge.
+    pub async fn keep_pace_with_copy(&self, bytes: usize) {
+        let lead = self.lead.borrow().clone();
+        StepLead::admit(lead, bytes).await;
+    }
+
     /// Commits, and returns when the entry has been applied here.
     ///
     /// # Errors
@@ -148,6 +164,7 @@ impl Run {
             term: self.term,
             run: self.run,
             journals: self.journals.grown.subscribe(),
+            lead: self.repartition.lead.subscribe(),
             group,
             confirmer,
             direct,

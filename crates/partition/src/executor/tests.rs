@@ -407,4 +407,5 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
 mod overload;
 mod reading;
 mod refusals;
+mod steps;
 mod transactions;

@@ -318,6 +318,10 @@ impl<'a> Stepper<'a> {
         }
         commit.writes.append(self.trims.take().map(|(writes, _)| writes).unwrap_or_default());
         if commit.writes.count() > 0 {
+            // A followed map's writers set that pipeline's rate, and are refused if it falls behind.
+            if self.stages.iter().all(|stage| stage.reader.is_none()) {
+                instance.endpoint.port.keep_pace_with_copy(commit.bytes()).await;
+            }
             instance.commit(commit).await?;
         }
         for (at, result) in results {

@@ -26,9 +26,10 @@ use keystead_base::planted::{Bug, planted};
 use keystead_base::types::table::{Action, Pushed, TableOp};
 use keystead_base::types::{Command, Op, Operation, ReplyBody, SlotRange, redis};
 use keystead_raft::Leadership;
-use keystead_repartition::{Filling, Message, decode, encode};
+use keystead_repartition::{Filling, Message, StepLead, decode, encode};
 use parent::Copy;
 use std::collections::VecDeque;
+use std::sync::Weak;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -44,6 +45,8 @@ pub(super) struct Repartition {
     pub(super) inherited: Inherited,
     filling: Filling,
     copy: Option<Copy>,
+    /// That of the last copy.
+    pub(super) lead: watch::Sender<Weak<StepLead>>,
     /// The batch before which the run has last paused.
     braked_before: u64,
 }
@@ -68,6 +71,7 @@ impl Repartition {
             },
             filling: replica.get(FILLING_ROW)?.map_or(Ok(Filling::default()), |value| decode(&value))?,
             copy: None,
+            lead: watch::Sender::default(),
             braked_before: 0,
         })
     }

@@ -129,7 +129,9 @@ impl Run {
         let capture = Capture::begin(&self.replica, |row| !routes::stays(row));
         let rows = Box::new(Rows { own, replica: self.replica.clone(), capture });
         let (change, state) = (plan.change, Arc::<CopyState>::default());
-        let copier = Copier { rows, courier, plan, sender: (own.id, self.run), state: state.clone() };
+        let lead = Arc::default();
+        self.repartition.lead.send_replace(Arc::downgrade(&lead));
+        let copier = Copier { rows, courier, plan, sender: (own.id, self.run), state: state.clone(), lead };
         let ((sealed, is_sealed), (end, ended)) = (oneshot::channel(), oneshot::channel());
         let _task = Background::spawn(async move { drop(end.send(copier.run(is_sealed).await)) });
         let (sealed, asked) = (Some(sealed), Instant::now());

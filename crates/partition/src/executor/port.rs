@@ -28,6 +28,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// An entry with this many bytes or rows takes no further commit.
 const SHARED_BYTES: usize = 256 << 10;
 const SHARED_ROWS: u32 = 256;
+/// About the bytes of a map row's prefix, header and framing.
+const ENTRY_OVERHEAD: usize = 40;
 
 /// What one log entry commits for a pipeline, atomically.
 #[derive(Default)]
@@ -45,10 +47,12 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// The size of its rows and map values.
+    /// The size of its rows and map entries.
     pub fn bytes(&self) -> usize {
-        let values = self.maps.iter().flat_map(|(_, writes)| writes).filter_map(|write| write.value.as_ref());
-        self.writes.as_bytes().len() + values.map(|value| value.data.len()).sum::<usize>()
+        let entry = |write: &MapWrite| {
+            ENTRY_OVERHEAD + write.key.len() + write.value.as_ref().map_or(0, |value| value.data.len())
+        };
+        self.writes.as_bytes().len() + self.maps.iter().flat_map(|(_, writes)| writes).map(entry).sum::<usize>()
     }
 }
 

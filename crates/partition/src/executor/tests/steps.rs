@@ -72,6 +72,9 @@ async fn large_steps_wait_until_a_copy_advances_or_ends() {
     assert_eq!(admitted(1 << 20), 9);
     order_copy(1).await;
     assert_eq!([admitted(1 << 20), admitted(100)], [4, 9]);
+    let flag = |key: u32| MapWrite { slot: Slot(0), key: key.to_string().into(), value: Some(Value::utf8("y")) };
+    let flags = Commit { maps: vec![(map(), (0..1_000).map(flag).collect())], ..Commit::default() };
+    assert_eq!(admitted(flags.bytes()), 0, "many entries with small values are a large step");
     let (waited, ()) = futures::join!(timeout(TIMEOUT, port.keep_pace_with_copy(1 << 20)), order_copy(2));
     waited.expect("the first copy has ended");
     assert_eq!(admitted(1 << 20), 4);

@@ -207,7 +207,7 @@ impl Run {
         backlog: &mut VecDeque<BoxedJob>,
         leadership: &mut watch::Receiver<Leadership>,
     ) -> Ended {
-        // Commands and pipelines take turns when both are waiting.
+        // Pipelines take turns with commands, and with the work that a timer starts.
         let mut committed_last = false;
         let mut gathering = None;
         loop {
@@ -244,6 +244,7 @@ impl Run {
             let most = self.config.max_turn;
             let wake =
                 self.next_wake().into_iter().chain(self.next_index_step()).chain(self.transactions.next_wake()).min();
+            let yields = committed_last && (ready || wake == Some(Duration::ZERO));
             tokio::select! {
                 biased;
                 changed = leadership.changed() => {
@@ -269,7 +270,7 @@ impl Run {
                     self.pending_permit = None;
                     self.permit = Some(permit);
                 }
-                Some((commit, waiter)) = self.commits.recv(), if free && !(ready && committed_last) => {
+                Some((commit, waiter)) = self.commits.recv(), if free && !yields => {
                     committed_last = true;
                     // The next branch is not reached while commits keep coming.
                     take_waiting(jobs, backlog, most);
@@ -293,6 +294,7 @@ impl Run {
                 }
                 () = sleep_until_due(gathers), if gathers.is_some() => {}
                 () = sleep_until_due(wake), if free => {
+                    committed_last = false;
                     if let Err(ended) = self.turn(VecDeque::new(), backlog).await {
                         return ended;
                     }

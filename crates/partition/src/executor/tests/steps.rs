@@ -1,11 +1,19 @@
-//! Pipelines' steps must leave room for commands and for the copy of a split.
+//! Pipelines' steps must leave room for commands, for expiry and for the copy of a split.
 
 use super::*;
 use futures::FutureExt;
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use keystead_base::types::transaction::Step;
 use keystead_base::types::{Command, Operation, PartitionId, Slot, SlotRange, StoredValue, slot_of};
 use keystead_repartition::{Courier, Message, Part, Plan, encode};
+
+/// Writes an entry, and too many rows to share a log entry with another step.
+fn large_step(map: MapDescriptor, key: &'static str) -> Commit {
+    let write = MapWrite { slot: slot_of(key.as_bytes()), key: key.into(), value: Some(Value::utf8("step")) };
+    let mut commit = Commit { maps: vec![(map, vec![write])], ..Commit::default() };
+    (0..=u8::MAX).for_each(|key| commit.writes.put(&[0, 0, 6, 0, 0, 0, 1, 1, key], b"v"));
+    commit
+}
 
 #[tokio::test]
 async fn a_command_does_not_wait_for_all_queued_steps() {
@@ -13,18 +21,26 @@ async fn a_command_does_not_wait_for_all_queued_steps() {
     // As when batches commit faster than the executor proposes them.
     let three = Three::start(ExecutorConfig { max_in_flight: 2 * STEPS, ..ExecutorConfig::default() }).await;
     let (port, slot) = (three.executor.port().unwrap(), slot_of(b"k1"));
-    let step = |_| {
-        let write = MapWrite { slot, key: "k1".into(), value: Some(Value::utf8("step")) };
-        let mut commit = Commit { maps: vec![(map(), vec![write])], ..Commit::default() };
-        // Too many rows to share an entry.
-        (0..=u8::MAX).for_each(|key| commit.writes.put(&[0, 0, 6, 0, 0, 0, 1, 1, key], b"v"));
-        port.commit(commit)
-    };
     let command = three.ask(put(1), later()).unwrap();
-    try_join_all((0..STEPS).map(step)).await.unwrap();
+    try_join_all((0..STEPS).map(|_| port.commit(large_step(map(), "k1")))).await.unwrap();
     answer(command).await.unwrap();
     let last = port.rows.get(&crate::rows::map_row(slot, map().id, b"k1")).unwrap().unwrap();
     assert_eq!(StoredValue::decode(&last).unwrap().value, Value::utf8("step"));
+}
+
+#[tokio::test]
+async fn an_entry_expires_while_a_step_is_always_waiting() {
+    let three = Three::start(ExecutorConfig { max_in_flight: 1, ..ExecutorConfig::default() }).await;
+    let (port, mut brief) = (three.executor.port().unwrap(), map());
+    brief.options.ttl_ms = 1;
+    let pipeline = async || {
+        while three.stats.expired.load(Ordering::Relaxed) == 0 {
+            port.commit(large_step(map(), "k1")).await.unwrap();
+        }
+    };
+    let all = async { futures::join!(port.commit(large_step(brief, "k2")), join_all((0..8).map(|_| pipeline()))) };
+    timeout(TIMEOUT, all).await.expect("the entry has expired").0.unwrap();
+    assert_eq!(port.rows.get(&crate::rows::map_row(slot_of(b"k2"), map().id, b"k2")).unwrap(), None);
 }
 
 /// Children that take pieces unless this is locked.

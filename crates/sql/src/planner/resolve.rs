@@ -156,7 +156,7 @@ impl<'a> Resolver<'a> {
             (true, _) => plan_of(tree.clone()),
             (false, true) => with_names(false),
             (false, false) => match plan_of(tree.clone()) {
-                Ok(plan) if using::skips_ambiguous_name(&plan) => with_names(false),
+                Ok(plan) if using::skips_inner_name(&plan) => with_names(false),
                 other => other,
             },
         };

@@ -34,18 +34,29 @@ const MARK: &str = "$table ";
 /// The columns of the tables in `FROM`, by their numbers.
 type Columns = BTreeMap<usize, DFSchemaRef>;
 
-/// Whether DataFusion may have taken a name that is ambiguous in a subquery for a column of the outer query.
-pub(super) fn skips_ambiguous_name(plan: &LogicalPlan) -> bool {
+/// Whether DataFusion may have taken a name that a subquery has for a column of the outer query.
+pub(super) fn skips_inner_name(plan: &LogicalPlan) -> bool {
     let search = plan.apply_with_subqueries(|node| {
-        let is_ambiguous = |name: &String| {
-            let fields = node.inputs().into_iter().flat_map(|input| input.schema().fields().iter());
-            fields.filter(|field| field.name() == name).count() > 1
-        };
         node.apply_expressions(|expr| {
             expr.apply(|part| match part {
-                Expr::OuterReferenceColumn(_, column) if is_ambiguous(&column.name) => Ok(TreeNodeRecursion::Stop),
+                Expr::OuterReferenceColumn(_, column) if may_skip(node, &column.name) => Ok(TreeNodeRecursion::Stop),
                 _ => Ok(TreeNodeRecursion::Continue),
             })
+        })
+    });
+    matches!(search, Ok(TreeNodeRecursion::Stop))
+}
+
+/// DataFusion skips a name that is ambiguous in `FROM`, which may lie below a projection or an aggregate. In the
+/// `ORDER BY` of a select in parentheses, it skips any name that is not selected.
+fn may_skip(node: &LogicalPlan, name: &str) -> bool {
+    let least = if matches!(node, LogicalPlan::Sort(_)) { 1 } else { 2 };
+    let search = node.apply(|below| {
+        let fields = below.inputs().into_iter().flat_map(|input| input.schema().fields().iter());
+        Ok(match below {
+            LogicalPlan::SubqueryAlias(_) => TreeNodeRecursion::Jump,
+            _ if fields.filter(|field| field.name() == name).count() >= least => TreeNodeRecursion::Stop,
+            _ => TreeNodeRecursion::Continue,
         })
     });
     matches!(search, Ok(TreeNodeRecursion::Stop))

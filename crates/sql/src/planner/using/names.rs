@@ -37,6 +37,12 @@ impl Scope<'_> {
     }
 
     fn query(&self, query: &mut Query) -> Result<()> {
+        // As in Postgres, parentheses around a select do not hide its tables from `ORDER BY`.
+        while let (SetExpr::Query(inner), Some(_), Some(_)) = (&mut *query.body, &query.order_by, self.outer)
+            && matches!(**inner, Query { with: None, order_by: None, limit_clause: None, .. })
+        {
+            query.body = inner.body.clone();
+        }
         query.with.iter_mut().flat_map(|with| &mut with.cte_tables).try_for_each(|cte| self.query(&mut cte.query))?;
         match (&mut *query.body, query.order_by.as_mut().map(|order| &mut order.kind)) {
             (SetExpr::Select(select), Some(OrderByKind::Expressions(order))) => self.select(select, order),

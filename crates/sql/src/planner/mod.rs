@@ -41,6 +41,7 @@ pub(crate) use define::inherit;
 pub use errors::explain_error;
 pub(crate) use errors::{carry, without_debug_output};
 pub use explain::explain;
+pub(crate) use named_windows::window_warnings;
 pub(crate) use passes::analyze_and_optimize;
 pub use settings::Settings;
 pub(crate) use workers::process::IMPLICIT;

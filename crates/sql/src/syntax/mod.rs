@@ -101,6 +101,35 @@ pub enum Statement {
     Grid(GridStatement),
 }
 
+impl Statement {
+    /// The queries whose rows it returns, stores or defines.
+    pub(crate) fn queries(&self) -> Vec<&Query> {
+        match self {
+            Statement::Query(query) => vec![query],
+            Statement::Insert(inserts) => inserts.iter().map(|insert| &insert.query).collect(),
+            Statement::Explain(explained) => explained.queries(),
+            Statement::Create(create) => Vec::from_iter(create.query()),
+            Statement::Grid(GridStatement(grid)) => match &**grid {
+                Grid::Write(Write {
+                    verb: Verb::Insert { query, .. } | Verb::Update(query) | Verb::Delete(query),
+                    ..
+                }) => {
+                    vec![query]
+                }
+                Grid::CreateWithHashes(create, _) => Vec::from_iter(create.query()),
+                Grid::Catalog(statement) => match &**statement {
+                    CatalogStatement::Within(_, statement) => statement.queries(),
+                    CatalogStatement::CreateAs { query, .. }
+                    | CatalogStatement::Alter { alteration: Alteration::Query(query), .. } => vec![query],
+                    _ => Vec::new(),
+                },
+                _ => Vec::new(),
+            },
+            _ => Vec::new(),
+        }
+    }
+}
+
 /// What a catalogue entry is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ObjectKind {
@@ -170,6 +199,13 @@ pub struct Create {
 impl Create {
     pub(crate) fn replacing(name: &Name, definition: Definition) -> Create {
         Create { name: name.clone(), temporary: false, if_not_exists: false, or_replace: true, definition }
+    }
+
+    fn query(&self) -> Option<&Query> {
+        match &self.definition {
+            Definition::Table(_) => None,
+            Definition::View { query, .. } | Definition::MaterializedView { query, .. } => Some(query),
+        }
     }
 
     /// What it creates.

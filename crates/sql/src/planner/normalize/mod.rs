@@ -82,17 +82,16 @@ impl VisitorMut for Normalizer<'_> {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
-        self.windows.enter_query();
+        self.windows.pre_visit_query(query)?;
         flow(self.query(query))
     }
 
-    fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
-        self.windows.leave_query();
-        ControlFlow::Continue(())
+    fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        self.windows.post_visit_query(query)
     }
 
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
-        flow(if self.environment.has_first_rules { Ok(()) } else { self.windows.define(select) })
+        if self.environment.has_first_rules { ControlFlow::Continue(()) } else { self.windows.pre_visit_select(select) }
     }
 
     fn post_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
@@ -104,10 +103,8 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        if let Expr::Function(ast::Function { over: Some(WindowType::WindowSpec(window)), .. }) = expr
-            && !self.environment.has_first_rules
-        {
-            flow(self.windows.complete(window))?;
+        if !self.environment.has_first_rules {
+            self.windows.pre_visit_expr(expr)?;
         }
         if let Expr::Cast { data_type: ast::DataType::Time(digits, _), .. } = expr {
             digits.take_if(|_| self.environment.has_first_rules);

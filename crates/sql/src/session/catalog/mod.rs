@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 impl Session {
     /// Runs a statement that is part of another.
     pub(super) fn execute_inner<'a>(&'a mut self, statement: &'a Statement) -> BoxFuture<'a, Result<Outcome>> {
-        Box::pin(self.execute(statement, &[]))
+        Box::pin(self.dispatch(statement, &[]))
     }
 
     pub(super) async fn execute_on_catalog(&mut self, statement: &CatalogStatement) -> Result<Outcome> {

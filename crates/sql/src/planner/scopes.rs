@@ -5,7 +5,7 @@
 
 use crate::syntax::{visit, visit_expressions};
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, VisitMut, VisitorMut,
+    Expr, Ident, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, VisitMut, VisitorMut,
 };
 use keystead_stream::{Error, Result};
 use std::collections::BTreeSet;
@@ -13,6 +13,18 @@ use std::ops::ControlFlow::{self, Continue};
 
 pub(super) fn name_subqueries(tree: &mut impl VisitMut) -> Result<()> {
     visit(tree, &mut Scopes::default())
+}
+
+/// Removes the parentheses in `(SELECT ...) ORDER BY key`, which would hide the select's tables from the key. They stay
+/// around a select with an order or a limit of its own.
+pub(super) fn show_tables_to_order(query: &mut Query) {
+    while let (SetExpr::Query(inner), Some(_)) = (&mut *query.body, &query.order_by)
+        && matches!(**inner, Query { order_by: None, limit_clause: None, .. })
+        && (query.with.is_none() || inner.with.is_none())
+    {
+        query.with = query.with.take().or(inner.with.take());
+        query.body = inner.body.clone();
+    }
 }
 
 type Names = BTreeSet<String>;

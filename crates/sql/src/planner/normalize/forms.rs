@@ -4,6 +4,7 @@ use super::upper_name;
 use crate::expr::rewrite::calls::{take, text};
 use crate::planner::environment::Environment;
 use crate::planner::rows::{RowComparisons, arguments, fields};
+use crate::planner::scopes::show_tables_to_order;
 use crate::planner::subqueries::ROW_TEST;
 use crate::planner::subqueries::arrays::{ELEMENTS, sort_keys};
 use crate::syntax::{Query, invalid, refuse, visit_expressions};
@@ -53,6 +54,7 @@ fn array_of(query: &mut ast::Query) -> Result<Expr> {
     {
         *query = (**inner).clone();
     }
+    show_tables_to_order(query);
     let keys = sort_keys(query).iter().zip(1..).map(|(key, at)| format!("`${at}`{}", key.options));
     let keys = Vec::from_iter(keys).join(", ");
     let elements = format!("ARRAY_AGG(`$0` {} {keys})", if keys.is_empty() { "" } else { "ORDER BY" });

@@ -51,15 +51,12 @@ pub(super) fn skips_inner_name(plan: &LogicalPlan) -> bool {
 /// `ORDER BY` of a select in parentheses, it skips any name that is not selected.
 fn may_skip(node: &LogicalPlan, name: &str) -> bool {
     let least = if matches!(node, LogicalPlan::Sort(_)) { 1 } else { 2 };
-    let search = node.apply(|below| {
+    let chain =
+        std::iter::successors(Some(node), |above| if let [only] = above.inputs()[..] { Some(only) } else { None });
+    chain.take_while(|below| !matches!(below, LogicalPlan::SubqueryAlias(_))).any(|below| {
         let fields = below.inputs().into_iter().flat_map(|input| input.schema().fields().iter());
-        Ok(match below {
-            LogicalPlan::SubqueryAlias(_) => TreeNodeRecursion::Jump,
-            _ if fields.filter(|field| field.name() == name).count() >= least => TreeNodeRecursion::Stop,
-            _ => TreeNodeRecursion::Continue,
-        })
-    });
-    matches!(search, Ok(TreeNodeRecursion::Stop))
+        fields.filter(|field| field.name() == name).count() >= least
+    })
 }
 
 /// Whether DataFusion may have failed on `row.*`, on a name that `*` repeats, or on a field of an outer query's row.

@@ -5,6 +5,7 @@ use super::source::{Meaning, Source};
 use super::{Columns, number_of, wildcards};
 use crate::planner::environment::Provider;
 use crate::planner::normalize::{constraint_mut, flow, upper_name};
+use crate::planner::scopes::show_tables_to_order;
 use crate::syntax::{Name, refuse, visit, visit_expressions};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SetExpr, TableFactor, TableWithJoins, VisitMut,
@@ -37,11 +38,8 @@ impl Scope<'_> {
     }
 
     fn query(&self, query: &mut Query) -> Result<()> {
-        // As in Postgres, parentheses around a select do not hide its tables from `ORDER BY`.
-        while let (SetExpr::Query(inner), Some(_), Some(_)) = (&mut *query.body, &query.order_by, self.outer)
-            && matches!(**inner, Query { with: None, order_by: None, limit_clause: None, .. })
-        {
-            query.body = inner.body.clone();
+        if self.outer.is_some() {
+            show_tables_to_order(query);
         }
         query.with.iter_mut().flat_map(|with| &mut with.cte_tables).try_for_each(|cte| self.query(&mut cte.query))?;
         match (&mut *query.body, query.order_by.as_mut().map(|order| &mut order.kind)) {

@@ -325,11 +325,14 @@ impl Group {
     /// Initializes a new group. Does nothing if it is already initialized.
     ///
     /// # Errors
-    /// When the group has stopped or the membership is rejected.
+    /// When the group has stopped with an empty log, or the membership is rejected.
     pub async fn initialize(&self, members: BTreeMap<ReplicaId, NodeId>) -> Result<()> {
         self.act().await;
         let is_formed = async || self.raft.is_initialized().await.map_err(|error| fatal(self.group, error));
-        if is_formed().await? {
+        // On a full disk, a sole voter stops at its first election, which may come before this call.
+        let log = self.log().extent();
+        let has_entries = log.purged.is_some() || !log.entries.is_empty();
+        if is_formed().await.or_else(|stopped| if has_entries { Ok(true) } else { Err(stopped) })? {
             return Ok(());
         }
         let members: BTreeMap<_, _> = members.into_iter().map(|(id, node)| (id, ReplicaNode { node })).collect();

@@ -121,6 +121,20 @@ async fn a_replica_that_has_acknowledged_nothing_has_not_caught_up_with_a_short_
     group.shutdown().await;
 }
 
+#[tokio::test]
+async fn initializing_a_stopped_group_fails_only_if_it_has_not_formed() {
+    for has_formed in [false, true] {
+        let (dir, members) = (tempfile::tempdir().expect("a directory"), BTreeMap::from([(1, NodeId(1))]));
+        let group = start(dir.path(), 1, Arc::<JoiningPeer>::default()).await;
+        if has_formed {
+            group.initialize(members.clone()).await.expect("forms");
+            eventually("it leads", || group.status().applied > 0).await;
+        }
+        group.shutdown().await;
+        assert_eq!(group.initialize(members).await.is_ok(), has_formed);
+    }
+}
+
 #[test]
 fn a_replica_has_caught_up_when_it_lacks_few_entries() {
     let status = |last_log| GroupStatus { last_log, matched: [(2, Some(36))].into(), ..GroupStatus::default() };

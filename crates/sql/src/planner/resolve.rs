@@ -156,7 +156,12 @@ impl<'a> Resolver<'a> {
             (true, _) => plan_of(tree.clone()),
             (false, true) => with_names(false),
             (false, false) => match plan_of(tree.clone()) {
-                Ok(plan) if using::skips_inner_name(&plan) => with_names(false),
+                Ok(plan) if using::skips_ambiguous_name(&plan) => with_names(false),
+                // 0.1.1 accepts these queries, so a name that has no meaning inside stays the outer query's.
+                Ok(plan) if using::skips_inner_name(&plan) => match with_names(false) {
+                    Err(error) if error.kind() == keystead_stream::ErrorKind::Invalid => Ok(plan),
+                    named => named,
+                },
                 other => other,
             },
         };

@@ -36,10 +36,24 @@ type Columns = BTreeMap<usize, DFSchemaRef>;
 
 /// Whether DataFusion may have taken a name that a subquery has for a column of the outer query.
 pub(super) fn skips_inner_name(plan: &LogicalPlan) -> bool {
+    has_outer_name(plan, may_skip)
+}
+
+/// The same for a name that is ambiguous in a node's own inputs, as in `WHERE`, `ON` and the select list.
+pub(super) fn skips_ambiguous_name(plan: &LogicalPlan) -> bool {
+    has_outer_name(plan, |node, name| count_in_inputs(node, name) > 1)
+}
+
+fn count_in_inputs(node: &LogicalPlan, name: &str) -> usize {
+    let fields = node.inputs().into_iter().flat_map(|input| input.schema().fields().iter());
+    fields.filter(|field| field.name() == name).count()
+}
+
+fn has_outer_name(plan: &LogicalPlan, is_wanted: fn(&LogicalPlan, &str) -> bool) -> bool {
     let search = plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
             expr.apply(|part| match part {
-                Expr::OuterReferenceColumn(_, column) if may_skip(node, &column.name) => Ok(TreeNodeRecursion::Stop),
+                Expr::OuterReferenceColumn(_, column) if is_wanted(node, &column.name) => Ok(TreeNodeRecursion::Stop),
                 _ => Ok(TreeNodeRecursion::Continue),
             })
         })
@@ -53,10 +67,9 @@ fn may_skip(node: &LogicalPlan, name: &str) -> bool {
     let least = if matches!(node, LogicalPlan::Sort(_)) { 1 } else { 2 };
     let chain =
         std::iter::successors(Some(node), |above| if let [only] = above.inputs()[..] { Some(only) } else { None });
-    chain.take_while(|below| !matches!(below, LogicalPlan::SubqueryAlias(_))).any(|below| {
-        let fields = below.inputs().into_iter().flat_map(|input| input.schema().fields().iter());
-        fields.filter(|field| field.name() == name).count() >= least
-    })
+    chain
+        .take_while(|below| !matches!(below, LogicalPlan::SubqueryAlias(_)))
+        .any(|below| count_in_inputs(below, name) >= least)
 }
 
 /// Whether DataFusion may have failed on `row.*`, on a name that `*` repeats, or on a field of an outer query's row.

@@ -75,7 +75,7 @@ fn load(peer: &Peer) -> Load {
     let mut redis = connect(peer);
     load.add(move |round| {
         let replies = pipeline(&mut redis, &["multi", "decr from", "incr to", "exec"]);
-        assert_eq!(replies[3].items(), [Reply::Int(-1 - round as i64), Reply::from(round + 1)]);
+        assert_eq!(replies[3].items(), [Reply::Int(-1 - round as i64), Reply::from(round + 1)], "{replies:?}");
     });
     load
 }

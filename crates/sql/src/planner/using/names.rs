@@ -20,7 +20,8 @@ use std::ops::ControlFlow;
 const COPIED_BYTES: usize = 8 << 10;
 
 pub(super) fn resolve(query: &mut Query, columns: &Columns, provider: &Provider<'_>, spells_out: bool) -> Result<()> {
-    Scope { columns, provider, spells_out, source: &Source::default(), outer: None }.query(query)
+    let source = &Source::default();
+    Scope { columns, provider, spells_out, keeps_ambiguous: false, source, outer: None }.query(query)
 }
 
 #[derive(Clone, Copy)]
@@ -28,13 +29,15 @@ struct Scope<'a> {
     columns: &'a Columns,
     provider: &'a Provider<'a>,
     spells_out: bool,
+    /// Whether an ambiguous name stays the outer query's column, which 0.1.1 accepts in `HAVING` and `ORDER BY`.
+    keeps_ambiguous: bool,
     source: &'a Source,
     outer: Option<&'a Scope<'a>>,
 }
 
 impl Scope<'_> {
     fn inside<'a>(&'a self, source: &'a Source) -> Scope<'a> {
-        Scope { source, outer: Some(self), ..*self }
+        Scope { source, outer: Some(self), keeps_ambiguous: false, ..*self }
     }
 
     fn query(&self, query: &mut Query) -> Result<()> {
@@ -77,11 +80,12 @@ impl Scope<'_> {
         let (groups, windows) = (outputs.for_groups(select), outputs.for_windows(select));
         let (rows, sorted, sort_keys) =
             (outputs.for_rows(select, false), outputs.for_rows(select, true), outputs.for_sort_key());
-        scope.clause_with(&mut select.having, &groups, &windows)?;
+        let lenient = Scope { keeps_ambiguous: true, ..scope };
+        lenient.clause_with(&mut select.having, &groups, &windows)?;
         scope.clause_with(&mut select.qualify, &rows, &windows)?;
         scope.clause_with(&mut select.distinct, &sort_keys, &windows)?;
         order.iter_mut().try_for_each(|OrderByExpr { expr, .. }| {
-            scope.clause_with(expr, if matches!(expr, Expr::Identifier(_)) { &sort_keys } else { &sorted }, &windows)
+            lenient.clause_with(expr, if matches!(expr, Expr::Identifier(_)) { &sort_keys } else { &sorted }, &windows)
         })
     }
 
@@ -160,6 +164,7 @@ impl Scope<'_> {
         let mut meanings = meanings.filter(|(_, meaning)| !matches!(meaning, Meaning::Nothing));
         match meanings.next() {
             Some((source, Meaning::Key(column))) => Ok(Some(source.key_value(column))),
+            Some((_, Meaning::Ambiguous)) if self.keeps_ambiguous => Ok(None),
             // DataFusion would take the outer query's column.
             Some((_, Meaning::Ambiguous)) if meanings.any(|(_, meaning)| matches!(meaning, Meaning::Column(_))) => {
                 let error =

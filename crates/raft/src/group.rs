@@ -8,7 +8,7 @@ pub use config::{GroupConfig, LeaderObserver};
 use super::campaign::Campaign;
 use super::lease::Lease;
 use super::log_store::LogStore;
-use super::machine::{Machine, MachineAdapter, term_of};
+use super::machine::{ApplyGate, Machine, MachineAdapter, term_of};
 use super::network::GroupNetwork;
 use super::parking::ParkState;
 use super::ticker::HeartbeatSchedule;
@@ -129,6 +129,7 @@ pub struct Group {
     raft: RaftHandle,
     log: LogStore,
     pub(super) machine: Arc<dyn Machine>,
+    apply_gate: ApplyGate,
     leadership: watch::Receiver<Leadership>,
     watcher: clock::JoinHandle<()>,
     pub(super) campaign: Arc<Campaign>,
@@ -170,6 +171,7 @@ impl Group {
         let watched = Watched::new(config.witness.as_ref(), group, replica);
         let log = log.watched(watched.clone());
         let adapter = MachineAdapter::new(machine.clone(), watched);
+        let apply_gate = adapter.gate.clone();
         let raft = Raft::new(replica, config.openraft(group)?, network.clone(), log.clone(), adapter)
             .await
             .map_err(|error| fatal(group, error))?;
@@ -209,6 +211,7 @@ impl Group {
             raft,
             log,
             machine,
+            apply_gate,
             leadership,
             watcher,
             campaign,
@@ -470,11 +473,12 @@ impl Group {
         term_of(log_id)
     }
 
-    /// Stops the replica; its log and state stay.
+    /// Stops the replica; its log and state stay. It applies no entry after this returns.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(group = %self.group, %error, "a group did not stop cleanly");
         }
+        self.apply_gate.close();
         self.watcher.abort();
     }
 }

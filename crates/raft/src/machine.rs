@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt};
 use keystead_base::error::{Code, Error, Result};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// A committed entry to apply.
 #[derive(Debug)]
@@ -87,15 +87,41 @@ fn other(error: Error) -> io::Error {
     io::Error::other(error)
 }
 
+/// Ends a replica's applying of entries. openraft's shutdown leaves its state machine's task running until its queue is
+/// empty. That task would go on filling a state that is never checkpointed again, beside the restarted replica.
+#[derive(Clone, Default)]
+pub(super) struct ApplyGate {
+    is_closed: Arc<Mutex<bool>>,
+}
+
+impl ApplyGate {
+    /// Waits for the entry that is being applied, if any.
+    pub(super) fn close(&self) {
+        *self.is_closed.lock().unwrap_or_else(PoisonError::into_inner) = true;
+    }
+
+    fn if_open<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        let is_closed = self.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
+        (!*is_closed).then(work)
+    }
+}
+
 /// openraft's state machine over a [`Machine`].
 pub struct MachineAdapter {
     machine: Arc<dyn Machine>,
     watched: Watched,
+    pub(super) gate: ApplyGate,
 }
 
 impl MachineAdapter {
     pub(super) fn new(machine: Arc<dyn Machine>, watched: Watched) -> Self {
-        MachineAdapter { machine, watched }
+        MachineAdapter { machine, watched, gate: ApplyGate::default() }
+    }
+
+    fn apply_entry(&self, entry: &Entry) -> Result<Outcome> {
+        let outcome = self.machine.apply(entry.log_id, Committed::of(entry))?;
+        self.watched.report(|| ReplicaEvent::Applies((&entry.log_id).into()));
+        Ok(outcome)
     }
 }
 
@@ -116,11 +142,15 @@ impl RaftStateMachine<TypeConfig> for MachineAdapter {
     {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
-            if self.machine.must_wait() {
+            if self.gate.if_open(|| self.machine.must_wait()) == Some(true) {
                 self.machine.wait().await;
             }
-            let outcome: Outcome = self.machine.apply(entry.log_id, Committed::of(&entry)).map_err(other)?;
-            self.watched.report(|| ReplicaEvent::Applies((&entry.log_id).into()));
+            // The rest is skipped and not refused, because openraft would log an error for an ordinary stop.
+            let Some(outcome) = self.gate.if_open(|| self.apply_entry(&entry)) else {
+                tracing::debug!(index = entry.log_id.index, "a stopped replica leaves an entry to its next start");
+                continue;
+            };
+            let outcome = outcome.map_err(other)?;
             if let Some(responder) = responder {
                 responder.send(outcome);
             }

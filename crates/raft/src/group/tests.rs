@@ -35,12 +35,16 @@ fn heartbeats_are_spared_only_where_a_silence_stays_shorter_than_an_election() {
 
 /// Tracks the applied log id and stores nothing.
 #[derive(Default)]
-struct Applied(Mutex<(Option<LogId>, StoredMembership)>);
+struct Applied {
+    position: Mutex<(Option<LogId>, StoredMembership)>,
+    stalls: AtomicBool,
+    has_stalled: AtomicBool,
+}
 
 #[async_trait::async_trait]
 impl Machine for Applied {
     fn apply(&self, log_id: LogId, entry: Committed<'_>) -> Result<Outcome> {
-        let mut applied = self.0.lock().expect("lock");
+        let mut applied = self.position.lock().expect("lock");
         applied.0 = Some(log_id);
         if let Committed::Membership(members) = entry {
             applied.1 = members;
@@ -48,8 +52,17 @@ impl Machine for Applied {
         Ok(Outcome { took_effect: true, answer: Bytes::new() })
     }
 
+    fn must_wait(&self) -> bool {
+        self.stalls.load(Relaxed)
+    }
+
+    async fn wait(&self) {
+        self.has_stalled.store(true, Relaxed);
+        eventually("the stall ends", || !self.must_wait()).await;
+    }
+
     fn applied(&self) -> (Option<LogId>, StoredMembership) {
-        self.0.lock().expect("lock").clone()
+        self.position.lock().expect("lock").clone()
     }
 
     async fn checkpoint(&self) -> Result<SnapshotMeta> {
@@ -133,6 +146,27 @@ async fn initializing_a_stopped_group_fails_only_if_it_has_not_formed() {
         group.shutdown().await;
         assert_eq!(group.initialize(members).await.is_ok(), has_formed);
     }
+}
+
+#[tokio::test]
+async fn a_replica_that_stops_while_it_waits_for_memory_applies_nothing_more() {
+    let (dir, machine) = (tempfile::tempdir().expect("a directory"), Arc::<Applied>::default());
+    let (log, wire) = (new_log(dir.path(), 1).await, Arc::<JoiningPeer>::default());
+    let network = GroupNetwork::new(GroupId(1), 1, wire, Arc::new(SystemThreads), RaftNetworkConfig::default());
+    let config = GroupConfig::default();
+    let group = Group::start(GroupId(1), 1, &config, log, network, machine.clone()).await.expect("starts");
+    group.initialize([(1, NodeId(1))].into()).await.expect("forms");
+    eventually("it leads", || group.status().applied > 0).await;
+    machine.stalls.store(true, Relaxed);
+    let verdict = group.propose(group.status().term, Bytes::from_static(b"x")).await.expect("proposes");
+    eventually("it stalls", || machine.has_stalled.load(Relaxed)).await;
+
+    group.shutdown().await;
+    let at_stop = machine.applied().0;
+    machine.stalls.store(false, Relaxed);
+    let verdict = verdict.wait().await;
+    assert_eq!(machine.applied().0, at_stop);
+    assert!(matches!(verdict, Verdict::Unknown), "{verdict:?}");
 }
 
 #[test]

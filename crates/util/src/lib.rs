@@ -4,6 +4,7 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 mod backoff;
+pub mod fence;
 mod percent;
 mod spelling;
 

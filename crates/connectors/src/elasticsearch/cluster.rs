@@ -129,6 +129,13 @@ impl fmt::Debug for Elasticsearch {
     }
 }
 
+/// What a request sends.
+pub(super) enum Body {
+    None,
+    Json(Bytes),
+    JsonLines(Bytes),
+}
+
 pub(super) struct Connection {
     nodes: Vec<Transport>,
     /// Counts the failures; modulo the number of nodes, it is the node in use.
@@ -138,14 +145,18 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// The status and body of a node's answer to a `POST` of JSON lines, or to a `GET` if there are none.
-    pub(super) fn send(&self, path: &'static str, lines: Option<Bytes>) -> Result<(u16, Bytes)> {
+    /// The status and body of a node's answer to a `POST`, or to a `GET` if there is nothing to send.
+    pub(super) fn send(&self, path: &'static str, body: Body) -> Result<(u16, Bytes)> {
         let current = self.current.load(Ordering::Relaxed);
         let node = self.nodes[current % self.nodes.len()].clone();
         let request = Box::pin(async move {
-            let method = if lines.is_some() { Method::Post } else { Method::Get };
-            let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"))]);
-            let response = node.send(method, path, headers, None::<&()>, lines, None).await?;
+            let (method, content_type, body) = match body {
+                Body::None => (Method::Get, "application/json", None),
+                Body::Json(json) => (Method::Post, "application/json", Some(json)),
+                Body::JsonLines(lines) => (Method::Post, "application/x-ndjson", Some(lines)),
+            };
+            let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
+            let response = node.send(method, path, headers, None::<&()>, body, None).await?;
             Ok::<_, opensearch::Error>((response.status_code().as_u16(), response.bytes().await?))
         });
         let answer = blocking::wait("the cluster", self.timeout.saturating_mul(2), request).and_then(|answer| {

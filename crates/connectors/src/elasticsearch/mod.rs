@@ -3,6 +3,7 @@
 //! [`ToElasticsearch`] is for pipelines. It encodes on top of [`IndexWriter`], which SQL uses too.
 
 mod cluster;
+mod condition;
 mod typed;
 mod writer;
 

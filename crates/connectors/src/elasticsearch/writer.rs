@@ -1,10 +1,11 @@
 //! Writes batches as bulk requests. Every document has an id that is the same when its batch is published again, so
-//! a repeat overwrites it with the same content.
+//! a repeat overwrites it with the same content. Every write has a [`Condition`].
 
-use super::cluster::{Connection, Elasticsearch, invalid};
+use super::cluster::{Body, Connection, Elasticsearch, invalid};
+use super::condition::Condition;
 use crate::values::quoted;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
-use keystead_util::Backoff;
+use keystead_util::{Backoff, fence};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};
@@ -15,6 +16,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const MAX_ID_BYTES: usize = 512;
 const MAX_INDEX_BYTES: usize = 255;
+/// The most bytes of an action's first line, without its index and id.
+const ACTION_BYTES: usize = 110;
+/// Requests in a row that may meet nothing but conflicts before the pipeline reports that it waits.
+const MAX_CONFLICTS: u32 = 16;
+const CONFLICT: u16 = 409;
 const TOO_LARGE: u16 = 413;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
@@ -91,7 +97,27 @@ struct Action<'a> {
     at: usize,
     index: &'a str,
     id: String,
-    lines: Vec<u8>,
+    /// `None` deletes the document.
+    json: Option<&'a [u8]>,
+    /// `None` until the document's state has been read.
+    condition: Option<Condition>,
+}
+
+impl Action<'_> {
+    fn bytes(&self) -> usize {
+        ACTION_BYTES + self.index.len() + self.id.len() + self.json.map_or(0, <[u8]>::len)
+    }
+
+    fn write(&self, lines: &mut Vec<u8>) {
+        let verb = if self.json.is_some() { "index" } else { "delete" };
+        let parameters = self.condition.unwrap_or(Condition::NEW).parameters(self.index, &self.id);
+        lines.extend(format!("{}\n", json!({ verb: parameters })).bytes());
+        if let Some(json) = self.json {
+            // In JSON a line break can only be white space. Here it would start another action.
+            lines.extend(json.iter().map(|byte| if *byte == b'\n' { b' ' } else { *byte }));
+            lines.push(b'\n');
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -156,9 +182,9 @@ impl IndexWriter {
     /// Reports wrong hosts or credentials before a launch. Blocks.
     pub fn check(&self) -> Result<()> {
         let checked = self.connection().and_then(|connection| {
-            let mut answer = connection.send("/", None);
+            let mut answer = connection.send("/", Body::None);
             for _ in 1..connection.node_count() {
-                answer = answer.or_else(|_| connection.send("/", None));
+                answer = answer.or_else(|_| connection.send("/", Body::None));
             }
             match answer? {
                 // A user who may only write is not allowed to see the cluster's version.
@@ -170,6 +196,8 @@ impl IndexWriter {
     }
 
     /// Writes a batch. Of several changes to one document only the last is sent, so retries cannot reorder them.
+    ///
+    /// A sink of your own must call this on the thread of its `publish`, where a replaced peer is noticed.
     pub fn publish(&self, id: &BatchId, changes: &[DocumentChange]) -> Result<()> {
         let refused = self.write(id, changes).map_err(|error| error.at(self.to_string()))?;
         refused.into_iter().next().map_or(Ok(()), |(_, reason)| Err(reason))
@@ -216,7 +244,7 @@ impl IndexWriter {
         while !rest.is_empty() {
             let mut bytes = 0;
             let fitting = rest.iter().take(self.max_actions).take_while(|action| {
-                bytes += action.lines.len();
+                bytes += action.bytes();
                 bytes <= self.max_bytes
             });
             let count = fitting.count().max(1);
@@ -242,14 +270,9 @@ impl IndexWriter {
             if let Err(error) = check_index(index).and_then(|()| check_id(&id)) {
                 refused.extend(self.refusal(at, index, &id, error.cause()));
             } else if change.id.as_ref().is_none_or(|id| seen.insert((index, id))) {
-                let verb = if change.json.is_some() { "index" } else { "delete" };
-                let mut lines = format!("{}\n", json!({ verb: { "_index": index, "_id": id } })).into_bytes();
-                if let Some(json) = &change.json {
-                    // In JSON a line break can only be white space. Here it would start another action.
-                    lines.extend(json.iter().map(|byte| if *byte == b'\n' { b' ' } else { *byte }));
-                    lines.push(b'\n');
-                }
-                actions.push(Action { at, index, id, lines });
+                // A made-up id is new, unless its batch is repeated.
+                let condition = change.id.is_none().then_some(Condition::NEW);
+                actions.push(Action { at, index, id, json: change.json.as_deref(), condition });
             }
         }
         actions.reverse();
@@ -258,29 +281,56 @@ impl IndexWriter {
 
     /// Sends one request, and then again those of its actions that the cluster could not take.
     fn send_all(&self, mut actions: Vec<Action<'_>>, refused: &mut Refused) -> Result<()> {
-        let (mut failures, mut backoff) = (0, Backoff::new(self.first_pause, MAX_PAUSE));
+        let (mut failures, mut conflicts, mut backoff) = (0, 0, Backoff::new(self.first_pause, MAX_PAUSE));
         loop {
             let before = actions.len();
-            match self.send(&mut actions, refused) {
+            let mut outcome = self.read_conditions(&mut actions);
+            if outcome.is_ok() && !actions.is_empty() {
+                // The conditions are known by now, so they cannot describe what a successor has written.
+                if !fence::holds() {
+                    return Err(Error::new(ErrorKind::Unavailable, "this peer may no longer lead the partition"));
+                }
+                outcome = self.send(&mut actions, refused);
+            }
+            // A cluster that takes some each time must not be sent the batch from its start for ever.
+            let counted = |count: u32| if actions.len() < before { 0 } else { count + 1 };
+            match outcome {
+                Ok(()) if !actions.is_empty() => {
+                    conflicts = counted(conflicts);
+                    if conflicts >= MAX_CONFLICTS {
+                        let cause = format!("each write of the document {} meets a conflict", quoted(&actions[0].id));
+                        let remedy = "key the stream by the document's id, and stop its other writers";
+                        return Err(Error::new(ErrorKind::Unavailable, cause).with_remedy(remedy));
+                    }
+                }
                 Err(error) if error.kind() == ErrorKind::Unavailable => {
-                    // A cluster that takes some each time must not be sent the batch from its start for ever.
-                    failures = if actions.len() < before { 0 } else { failures + 1 };
+                    failures = counted(failures);
                     if failures > self.retries {
                         return Err(error);
                     }
+                    std::thread::sleep(backoff.next_delay());
                 }
                 other => return other,
             }
-            std::thread::sleep(backoff.next_delay());
         }
     }
 
-    /// Sends the actions, and leaves those that must be sent again.
+    fn read_conditions(&self, actions: &mut Vec<Action<'_>>) -> Result<()> {
+        let unread: Vec<_> = actions.iter_mut().filter(|action| action.condition.is_none()).collect();
+        let documents: Vec<_> = unread.iter().map(|action| (action.index, action.id.as_str())).collect();
+        let conditions = Condition::read(self.connection()?, &documents)?;
+        unread.into_iter().zip(conditions).for_each(|(action, condition)| action.condition = Some(condition));
+        // A delete with a version would create its index.
+        actions.retain(|action| action.json.is_some() || action.condition != Some(Condition::NoIndex));
+        Ok(())
+    }
+
+    /// Sends the actions, and leaves those that must be sent again. Without an error, those have met a conflict.
     fn send(&self, actions: &mut Vec<Action<'_>>, refused: &mut Refused) -> Result<()> {
-        let connection = self.connection()?;
-        let lines = actions.iter().map(|action| &action.lines[..]).collect::<Vec<_>>().concat();
+        let (connection, mut lines) = (self.connection()?, Vec::new());
+        actions.iter().for_each(|action| action.write(&mut lines));
         let path = "_bulk?filter_path=items.*.status,items.*.error";
-        let (status, body) = connection.send(path, Some(lines.into()))?;
+        let (status, body) = connection.send(path, Body::JsonLines(lines.into()))?;
         if status == TOO_LARGE {
             if let [Action { at, index, id, .. }] = &actions[..] {
                 refused.extend(self.refusal(*at, index, id, "it is larger than a request may be (status 413)"));
@@ -303,10 +353,15 @@ impl IndexWriter {
                 continue;
             }
             let Reason { kind, reason } = item.error.unwrap_or_default();
+            if item.status == CONFLICT {
+                let condition = Some(Condition::after_conflict(&action.id, &reason.unwrap_or_default()));
+                actions.push(Action { condition, ..action });
+                continue;
+            }
             let why = format!("{kind}: {}", reason.unwrap_or_default());
             let why = format!("{} (status {})", connection.quote(&why), item.status);
             // A block is what a full disk causes.
-            if matches!(item.status, 408 | 409 | 429 | 500..) || kind == "cluster_block_exception" {
+            if matches!(item.status, 408 | 429 | 500..) || kind == "cluster_block_exception" {
                 let cause = format!("the cluster cannot take documents at the moment: {why}");
                 outcome = Err(Error::new(ErrorKind::Unavailable, cause));
                 actions.push(action);

@@ -9,14 +9,19 @@ use keystead_base::types::{MapDescriptor, Value, ValueCodec};
 use keystead_partition::executor::{Commit, MapWrite};
 use keystead_stream::BatchId;
 use keystead_stream::engine::{Cursor, Publisher, Record, publish_or_refuse};
+use keystead_util::fence;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::time::Duration;
 
 /// The dead letters of one commit. Further records are refused again at the next attempt.
 const LETTER_BYTES: usize = 1 << 20;
 /// The suffixes that are tried for a key. With one slot to a shard, all of them miss once in 10^27 keys.
 const SUFFIXES: u32 = 1 << 20;
+/// How long a sink waits for the proof that this instance is the current one.
+const FENCE_WAIT: Duration = Duration::from_secs(30);
 
 /// A batch that has not been published because of some of its records.
 pub(super) struct Refused {
@@ -52,7 +57,7 @@ pub(super) async fn publish(
         let rest = batch.iter().map(|row| without(row, &letters)).collect::<keystead_stream::Result<_>>()?;
         Ok(Some((rest, letters)))
     };
-    let (rest, letters) = match instance.pipeline.pool.io(attempt).await? {
+    let (rest, letters) = match fenced(instance, attempt).await? {
         Ok(Some(refused)) => refused,
         Ok(None) => return Ok(Ok(None)),
         Err(error) => return Ok(Err(error)),
@@ -67,6 +72,26 @@ pub(super) async fn publish(
     let writes = letters.into_iter().map(write).collect::<Result<Vec<_>>>()?;
     let letters = writes.len() as u64;
     Ok(Ok(Some(Refused { rest, letters, commit: Commit { maps: vec![(map, writes)], ..Commit::default() } })))
+}
+
+/// Runs a sink's job, which can ask whether this instance still publishes the shard's output. Its thread outlives a
+/// dropped instance, and then gets no answer.
+async fn fenced<T: Send + 'static>(instance: &Instance, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let (ask, mut questions) = tokio::sync::mpsc::channel(1);
+    let holds = move || {
+        let (reply, answer) = sync_channel(1);
+        ask.try_send(reply).is_ok() && answer.recv_timeout(FENCE_WAIT) == Ok(true)
+    };
+    let mut running = std::pin::pin!(instance.pipeline.pool.io(move || fence::run(holds, job)));
+    loop {
+        let reply = tokio::select! {
+            biased;
+            result = &mut running => return result,
+            Some(reply) = questions.recv() => reply,
+        };
+        let is_current = instance.endpoint.port.confirm().await.is_ok();
+        reply.try_send(is_current).ok();
+    }
 }
 
 fn records_of(chunk: &Chunk) -> keystead_stream::Result<Vec<Record<'_>>> {

@@ -3,7 +3,9 @@
 use super::http::{curl, scripted};
 use super::{batch, publish_rest, server, unique};
 use keystead_connectors::elasticsearch::{DocumentChange, Elasticsearch, IndexWriter, ToElasticsearch};
-use keystead_stream::{ErrorKind, Sink, Timestamp};
+use keystead_stream::{BatchId, ErrorKind, Sink, Timestamp};
+use keystead_testkit::{HttpRequest, http_response, serve_http};
+use keystead_util::fence;
 use serde_json::{Value, json};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -73,7 +75,10 @@ fn after_429_only_the_rejected_documents_are_sent_again() {
     };
     let mut answers = [(429, Value::Null), items(&[201, 429, 201]), items(&[201])].into_iter();
     let (seen, requests) = mpsc::channel();
-    let url = scripted(move |_, body| {
+    let url = scripted(move |head, body| {
+        if head.contains("/_mget") {
+            return (403, Value::Null);
+        }
         let id = |line| serde_json::from_str::<Value>(line).unwrap()["index"]["_id"].as_str().unwrap().to_owned();
         seen.send(body.lines().step_by(2).map(id).collect::<String>()).unwrap();
         answers.next().unwrap_or((429, Value::Null))
@@ -124,4 +129,121 @@ fn a_request_that_is_too_large_is_split_down_to_its_document() {
     let writer = IndexWriter::new(Elasticsearch::new([url]), "i");
     let sink = ToElasticsearch::new(writer, |bytes: &usize| Ok(upsert(&bytes.to_string(), "x".repeat(*bytes))));
     assert_eq!(publish_rest(&sink, &batch("p", 0), vec![300, 301, 900, 302]), [900]);
+}
+
+fn send(method: &str, url: &str, body: &str) -> Value {
+    curl(&["-X", method, url, "-HContent-Type: application/json", "--data-binary", body])
+}
+
+/// A proxy to the cluster. It answers a request itself if `intercept` returns a status.
+fn proxy(url: &str, intercept: impl Fn(&HttpRequest) -> Option<u16> + Send + Sync + 'static) -> Elasticsearch {
+    let url = url.to_owned();
+    let answer = move |request: HttpRequest| match intercept(&request) {
+        Some(status) => http_response(status, &[], ""),
+        None => http_response(200, &[], &send("POST", &format!("{url}{}", request.target), &request.body).to_string()),
+    };
+    Elasticsearch::new([serve_http(answer).unwrap()])
+}
+
+/// The bulk request for these changes, which has timed out on its way.
+fn delayed(url: &str, index: &str, id: &BatchId, changes: &[DocumentChange]) -> String {
+    let (keep, kept) = mpsc::channel();
+    let cluster = proxy(url, move |request| {
+        request.target.contains("_bulk").then_some(504).inspect(|_| keep.send(request.body.clone()).unwrap())
+    });
+    IndexWriter::new(cluster, index).backoff(0, Duration::ZERO).publish(id, changes).unwrap_err();
+    kept.try_recv().unwrap()
+}
+
+/// A bulk request as 0.1.1 sends it.
+fn without_conditions(request: &str) -> String {
+    let plain = |line: &str| {
+        let mut line: Value = serde_json::from_str(line).unwrap();
+        for parameters in line.as_object_mut().unwrap().values_mut().filter_map(Value::as_object_mut) {
+            parameters.retain(|name, _| name.starts_with('_'));
+        }
+        format!("{line}\n")
+    };
+    request.lines().map(plain).collect()
+}
+
+#[test]
+fn a_late_request_changes_nothing_whoever_wrote_after_it() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let (delete, bulk, old) = (DocumentChange::delete, format!("{url}/_bulk"), batch("p", 50));
+    let (split, relaunched) = (BatchId { partition: 12, ..batch("p", 0) }, BatchId { launch: 1, ..batch("p", 0) });
+    for (successor, may_read) in [(batch("p", 51), true), (split, false), (relaunched, true)] {
+        let index = unique("late");
+        let cluster = proxy(&url, move |request| (!may_read && request.target.contains("_mget")).then_some(403));
+        let writer = IndexWriter::new(cluster, &index).backoff(0, Duration::ZERO);
+        for document in ["a", "a", "b?version=4000000000000000000&version_type=external", "c"] {
+            send("PUT", &format!("{url}/{index}/_doc/{document}"), r#"{"n":0}"#);
+        }
+        let odd = "current version [9]: ";
+        let late = [upsert("a", 1), upsert("b", 2), delete("c"), upsert(odd, 4), upsert("e", 5), delete("f")];
+        let late = delayed(&url, &index, &old, &late);
+        let newer = [upsert("a", 11), delete("b"), upsert("c", 13), upsert(odd, 14), delete("e"), upsert("f", 16)];
+        writer.publish(&successor, &newer).unwrap();
+        send("POST", &bulk, &late);
+        assert_eq!(numbers(&url, &index), [11, 13, 14, 16]);
+
+        send("POST", &bulk, &without_conditions(&late));
+        assert_eq!(numbers(&url, &index), [1, 2, 4, 5], "only the conditions have stopped it");
+        // A restore publishes a batch again under its old id.
+        writer.publish(&successor, &newer).unwrap();
+        assert_eq!(numbers(&url, &index), [11, 13, 14, 16]);
+    }
+}
+
+#[test]
+fn a_late_request_between_the_read_and_the_write_does_not_drop_the_newer_one() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let (index, delete, bulk) = (unique("race"), DocumentChange::delete, format!("{url}/_bulk"));
+    let writer = IndexWriter::new(Elasticsearch::new([&url]), &index);
+    writer.publish(&batch("p", 0), &[upsert("a", 0), upsert("b", 0), upsert("c", 0)]).unwrap();
+    let late = delayed(&url, &index, &batch("p", 1), &[upsert("a", 1), upsert("b", 2), delete("c"), upsert("d", 4)]);
+    let newer = [upsert("a", 11), delete("b"), upsert("c", 13), upsert("d", 14)];
+    fence::run(move || send("POST", &bulk, &late).is_object(), || writer.publish(&batch("p", 2), &newer)).unwrap();
+    assert_eq!(numbers(&url, &index), [11, 13, 14]);
+}
+
+#[test]
+fn a_replaced_peer_does_not_write_over_the_conflict_with_its_successor() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let (index, leads) = (unique("replaced"), std::cell::Cell::new(true));
+    let [old, new] = [(); 2].map(|()| IndexWriter::new(Elasticsearch::new([&url]), &index));
+    let succeed = move || std::thread::scope(|it| it.spawn(|| new.publish(&batch("p", 1), &[upsert("a", 2)])).join());
+    let holds = move || leads.replace(false) && succeed().unwrap().is_ok();
+    let error = fence::run(holds, || old.publish(&batch("p", 0), &[upsert("a", 1)])).unwrap_err();
+    assert_eq!((error.kind(), numbers(&url, &index)), (ErrorKind::Unavailable, vec![2]), "{error}");
+}
+
+#[test]
+fn a_late_update_does_not_restore_a_document_whose_delete_is_forgotten() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let index = unique("forgotten");
+    let writer = IndexWriter::new(Elasticsearch::new([&url]), &index);
+    writer.publish(&batch("p", 0), &[DocumentChange::delete("a")]).unwrap();
+    let created = send("PUT", &format!("{url}/{index}"), r#"{"settings":{"index.gc_deletes":"0s"}}"#);
+    assert_eq!(created["acknowledged"], true, "a delete creates no index");
+    writer.publish(&batch("p", 1), &[upsert("a", 1), upsert("b", 1)]).unwrap();
+    let late = delayed(&url, &index, &batch("p", 2), &[upsert("a", 2)]);
+    writer.publish(&batch("p", 3), &[DocumentChange::delete("a"), DocumentChange::delete("b")]).unwrap();
+    while send("PUT", &format!("{url}/{index}/_doc/b?version=1&version_type=external"), r#"{"n":7}"#)["status"] == 409 {
+    }
+    send("POST", &format!("{url}/_bulk"), &late);
+    assert_eq!(numbers(&url, &index), [7]);
+}
+
+#[test]
+fn a_late_request_does_not_undo_the_removal_of_a_refused_document() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let index = unique("moved");
+    let changes = ["1", "\"x\"", "2", "3"].map(|n| DocumentChange::append(format!("{{\"n\":{n}}}").into()));
+    let late = delayed(&url, &index, &batch("p", 0), &changes);
+    let writer = IndexWriter::new(Elasticsearch::new([&url]), &index);
+    let sink = ToElasticsearch::new(writer, |change: &DocumentChange| Ok(change.clone()));
+    assert_eq!(publish_rest(&sink, &batch("p", 0), changes.to_vec()).len(), 1);
+    send("POST", &format!("{url}/_bulk"), &late);
+    assert_eq!(numbers(&url, &index), [1, 2, 3]);
 }

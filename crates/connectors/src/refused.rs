@@ -4,7 +4,7 @@ use keystead_stream::engine::contain;
 use keystead_stream::{Error, Result, Timestamp};
 
 /// The events for which `encode` fails or panics; if there are none, what `ask` says about the encoded ones.
-pub(crate) fn find_refused<T, E>(
+pub fn find_refused<T, E>(
     events: &[(Timestamp, T)],
     mut encode: impl FnMut(&T) -> Result<E>,
     ask: impl FnOnce(&[E]) -> Result<Vec<(usize, Error)>>,

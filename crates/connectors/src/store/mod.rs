@@ -18,8 +18,8 @@ pub use address::{is_url, redact, validate};
 pub use memory::MemoryStores;
 #[doc(hidden)]
 pub use memory::Moment;
-#[cfg(any(feature = "elasticsearch", feature = "kinesis"))]
-pub(crate) use remote::hide;
+#[doc(hidden)]
+pub use remote::hide;
 
 pub(crate) use address::Address;
 

@@ -76,7 +76,7 @@ impl Remote {
 }
 
 /// A library's message on one line, without secrets and without the queries of URLs, which may hold signatures.
-pub(crate) fn hide(text: &str, secrets: &[String]) -> String {
+pub fn hide(text: &str, secrets: &[String]) -> String {
     let mut secrets: Vec<&String> = secrets.iter().filter(|secret| secret.len() > 3).collect();
     // The longest first, since one may contain another.
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));

@@ -1,7 +1,8 @@
 //! The connector `jdbc`, for PostgreSQL: a bounded scan, lookups, and a sink that inserts or upserts exactly once.
 
+use super::lookup_cache;
 use super::{Access, Connector, names};
-use crate::data::{Row, SqlType, Value};
+use crate::data::{SqlType, Value};
 use crate::tables::formats::columns::Columns;
 use crate::tables::formats::json::{self, Style};
 use crate::tables::formats::{Field, in_column, json_writer, located};
@@ -12,31 +13,15 @@ use crate::tables::{Capabilities, Table};
 use keystead_connectors::postgres::{Postgres, PostgresChanges, PostgresScan, PostgresTable};
 use keystead_stream::engine::{Kind, Publisher, Record};
 use keystead_stream::{BatchId, Error, Next, Result, Timestamp};
-use parking_lot::Mutex;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const OPTIONS: [&str; 13] = [
-    "url",
-    "table-name",
-    "driver",
-    "username",
-    "password",
-    "lookup.cache",
-    "lookup.cache.max-rows",
-    "lookup.cache.ttl",
-    "lookup.partial-cache.max-rows",
-    "lookup.partial-cache.expire-after-write",
-    "lookup.partial-cache.cache-missing-key",
-    "sink.buffer-flush.interval",
-    "sink.delivery-guarantee",
-];
+const OPTIONS: [&str; 7] =
+    ["url", "table-name", "driver", "username", "password", "sink.buffer-flush.interval", "sink.delivery-guarantee"];
 /// Flink's numbers for what is not chosen here: pages and batches close at a size in bytes, and retries never end.
 const WITHOUT_EFFECT: [&str; 4] =
     ["scan.fetch-size", "sink.buffer-flush.max-rows", "sink.max-retries", "lookup.max-retries"];
 const USUAL_LINGER: Duration = Duration::from_millis(200);
-const USUAL_CACHED_ROWS: u64 = 100_000;
 
 fn style() -> Style {
     Style { hex: true, ..Style::default() }
@@ -66,13 +51,13 @@ pub(super) struct Jdbc;
 
 impl Connector for Jdbc {
     fn options(&self, _: &Table) -> Result<Vec<String>> {
-        Ok([names(&OPTIONS), names(&WITHOUT_EFFECT)].concat())
+        Ok([names(&OPTIONS), names(&lookup_cache::OPTIONS), names(&WITHOUT_EFFECT)].concat())
     }
 
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {
         table.choice("driver", &["org.postgresql.Driver"])?;
         WITHOUT_EFFECT.iter().try_for_each(|name| table.number(name, 0, u64::MAX).map(drop))?;
-        Cache::new(table)?;
+        lookup_cache::check(table)?;
         self.target(table)?;
         let accepts_updates = !table.primary_key.is_empty();
         Ok(Capabilities {
@@ -131,7 +116,7 @@ impl Connector for Jdbc {
         if keys.is_empty() {
             return Err(table.invalid("a lookup needs a key").with_remedy("compare one of its columns with `=` in ON"));
         }
-        let (remote, cache, write_key) = (remote(table)?, Cache::new(table)?, key_encoder(table, keys.iter().copied()));
+        let (remote, write_key) = (remote(table)?, key_encoder(table, keys.iter().copied()));
         let key = column_names(table, &keys.iter().map(|(_, column)| *column).collect::<Vec<_>>());
         let (columns, row_type) = (column_names(table, &table.written()), SqlType::Row(table.physical().to_vec()));
         let fetch = move |values: &[u8]| {
@@ -146,10 +131,7 @@ impl Connector for Jdbc {
             compares_text: true,
             // A key that cannot be written is not valid JSON, which matches no row.
             key: Arc::new(move |row, out| drop(write_key(row, out))),
-            find: Arc::new(move |key, cx| match &cache {
-                Some(cache) => cache.get(key, cx.now(), || fetch(key)),
-                None => fetch(key),
-            }),
+            find: lookup_cache::cached(table, fetch)?,
         })
     }
 
@@ -241,58 +223,4 @@ fn changes(records: &[Record<'_>]) -> Result<PostgresChanges> {
         if record.kind == Kind::Delete { changes.delete(row) } else { changes.upsert(row) }
     }
     Ok(changes)
-}
-
-/// The results of recent lookups on one peer.
-struct Cache {
-    most_rows: usize,
-    lifetime: Duration,
-    keeps_misses: bool,
-    generations: Mutex<Generations>,
-}
-
-/// When the newer generation has half of the rows, it replaces the older.
-#[derive(Default)]
-struct Generations {
-    newer: HashMap<Vec<u8>, (Timestamp, Vec<Row>)>,
-    older: HashMap<Vec<u8>, (Timestamp, Vec<Row>)>,
-    rows: usize,
-}
-
-impl Cache {
-    fn new(table: &Table) -> Result<Option<Cache>> {
-        let rows = |name| table.number(name, 1, 100_000_000);
-        let most_rows = rows("lookup.partial-cache.max-rows")?.or(rows("lookup.cache.max-rows")?);
-        let lifetime =
-            table.duration("lookup.partial-cache.expire-after-write")?.or(table.duration("lookup.cache.ttl")?);
-        let keeps_misses = table.flag("lookup.partial-cache.cache-missing-key")?.unwrap_or(true);
-        let mode = table.choice("lookup.cache", &["NONE", "PARTIAL"])?;
-        Ok(mode.map_or(most_rows.is_some() || lifetime.is_some(), |mode| mode == "PARTIAL").then(|| Cache {
-            most_rows: most_rows.unwrap_or(USUAL_CACHED_ROWS) as usize,
-            lifetime: lifetime.unwrap_or(Duration::MAX),
-            keeps_misses,
-            generations: Mutex::default(),
-        }))
-    }
-
-    fn get(&self, key: &[u8], now: Timestamp, fetch: impl FnOnce() -> Result<Vec<Row>>) -> Result<Vec<Row>> {
-        let lock = || self.generations.lock();
-        let cached = {
-            let cache = lock();
-            cache.newer.get(key).or_else(|| cache.older.get(key)).filter(|(expires, _)| now < *expires).cloned()
-        };
-        if let Some((_, rows)) = cached {
-            return Ok(rows);
-        }
-        let rows = fetch()?;
-        if self.keeps_misses || !rows.is_empty() {
-            let mut cache = lock();
-            cache.newer.insert(key.to_vec(), (now + self.lifetime, rows.clone()));
-            cache.rows += rows.len().max(1);
-            if cache.rows * 2 >= self.most_rows {
-                (cache.older, cache.rows) = (std::mem::take(&mut cache.newer), 0);
-            }
-        }
-        Ok(rows)
-    }
 }

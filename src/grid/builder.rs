@@ -41,6 +41,7 @@ pub struct GridBuilder {
     adjust: Option<Adjust>,
     log_limit: Option<u64>,
     listeners: Listeners,
+    pub(super) secrets: super::secrets::PeerSecrets,
     pub(super) sql: super::sql::Setup,
     pub(super) tls: super::tls::Setup,
     pub(super) http_hosts: Vec<String>,
@@ -63,6 +64,7 @@ impl Default for GridBuilder {
             adjust: None,
             log_limit: None,
             listeners: Listeners::new(),
+            secrets: Default::default(),
             sql: super::sql::Setup::default(),
             tls: super::tls::Setup::default(),
             http_hosts: Vec::new(),
@@ -315,7 +317,7 @@ impl GridBuilder {
         let ports = self.ports.unwrap_or_else(|| Ports::with_backend(self.config.backend, self.config.memory_limit));
         let ports = self.tls.install(ports)?;
         let workers = keystead_workers::Hub::new(self.workers, self.config.limits.clone());
-        let sql = self.sql.install(&ports, &workers, &mut registry, &mut kinds)?;
+        let sql = self.sql.install(&ports, &workers, self.secrets.clone(), &mut registry, &mut kinds)?;
         workers.extend(&mut registry);
         let registry = Arc::new(registry);
         let bound = super::listeners::bind(&*ports.network, &self.listeners).await?;
@@ -346,6 +348,7 @@ impl GridBuilder {
         let mut services = crate::net::grpc::Routes::default();
         let routes = |node: Arc<Node>| {
             node.access.configure(access);
+            self.secrets.attach(&node);
             let more = workers.attach(&node, sql.attach(&node, &limits));
             api::routes_with_pipelines(node.clone(), node.pipelines.clone(), more, &limits)
                 .inspect(|routes| services = routes.clone())

@@ -7,6 +7,7 @@ mod http;
 mod listeners;
 #[cfg(not(feature = "sql"))]
 mod no_sql;
+mod secrets;
 #[cfg(feature = "sql")]
 pub mod sql;
 mod tls;

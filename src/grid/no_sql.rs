@@ -20,6 +20,7 @@ impl Setup {
         self,
         _: &Ports,
         _: &Arc<keystead_workers::Hub>,
+        _: super::secrets::PeerSecrets,
         _: &mut Registry,
         _: &mut Kinds,
     ) -> Result<Sql> {

@@ -86,6 +86,7 @@ impl Setup {
         self,
         ports: &Ports,
         hub: &Arc<keystead_workers::Hub>,
+        secrets: super::secrets::PeerSecrets,
         registry: &mut Registry,
         kinds: &mut Kinds,
     ) -> Result<Sql> {
@@ -96,6 +97,7 @@ impl Setup {
             return Err(Error::new(Code::InvalidConfig, what).at("option sql_memory_limit"));
         }
         registry.register_scatter(SQL_STEP, SqlStep(functions.clone()))?;
+        let functions = functions.with_secrets(Arc::new(move |name| secrets.read(name)));
         let [for_jobs, functions] = keystead_sql_host::functions::connect(hub, &functions);
         if kinds.insert(job::KIND.to_owned(), job::factory(for_jobs)).is_some() {
             return Err(Error::new(Code::InvalidConfig, "the pipeline kind \"sql\" is reserved").remedy("rename yours"));

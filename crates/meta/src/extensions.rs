@@ -14,6 +14,7 @@ pub struct Extensions {
     /// The tables and views of SQL.
     pub catalog: Catalog,
     pub apps: crate::apps::Apps,
+    pub secrets: crate::secrets::Secrets,
     pub(super) users: Users,
     pub(super) partitions: crate::partitions::Table,
 }
@@ -24,6 +25,7 @@ impl Extensions {
         self.pipelines.set(key, revision, bytes)?;
         self.partitions.set(key, revision, bytes)?;
         self.apps.set(key, revision, bytes)?;
+        self.secrets.set(key, revision, bytes)?;
         self.users.set(key, revision, bytes);
         self.catalog.set(key, revision, bytes)
     }

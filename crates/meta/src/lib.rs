@@ -33,6 +33,7 @@ mod preview;
 mod recovery;
 pub mod ring;
 mod rows;
+pub mod secrets;
 #[cfg(test)]
 mod testing;
 mod view;

@@ -255,7 +255,7 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
         let feature = if version < CONVERSIONS_VERSION {
             "pipelines"
         } else {
-            "transactions, tables of the grid, workers, repartitioning and restoring a changed SQL job"
+            "transactions, tables of the grid, workers, secrets, repartitioning and restoring a changed SQL job"
         };
         let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
         return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));

@@ -7,14 +7,16 @@ use crate::rows::{REQUEST_ROWS, act, execute, require_version};
 use keystead_base::error::{Code, Error};
 use keystead_base::types::table::{Action, shard_beside};
 use keystead_base::types::{MapOptions, MapSpec, Op, ReplyBody, SLOTS, Slot, redis};
-use keystead_meta::{MetaView, catalog, new_map};
+use keystead_meta::{MetaView, catalog, new_map, secrets};
 use keystead_node::GridService;
 use keystead_runtime::PipelineService;
 use keystead_runtime::builtin::hashes;
 use keystead_runtime::{key_codec, new_sink_map, value_codec};
 use keystead_sql::session::{self, Store};
+use keystead_sql::tables::secrets::Origin;
 use keystead_stream::{KeyFormat, MapCodec};
 use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
 
 #[async_trait::async_trait]
 #[keystead_macros::outline]
@@ -30,6 +32,26 @@ impl Store for PeerHost {
     async fn name_function(&self, name: &str, function: Option<&str>) -> session::Result<()> {
         self.call(|node| async move { change_metadata(&node, &|view| functions::rename(view, name, function)).await })
             .await
+    }
+
+    fn secrets(&self) -> BTreeMap<String, Option<Origin>> {
+        let all = self.node().map(|node| node.directory.view().extensions.secrets.without_values()).unwrap_or_default();
+        let shown = |origin| match origin {
+            secrets::Origin::Value(_) => None,
+            secrets::Origin::File(path) => Some(Origin::File(path)),
+            secrets::Origin::Variable(name) => Some(Origin::Variable(name)),
+        };
+        all.into_iter().map(|(name, origin)| (name, origin.and_then(shown))).collect()
+    }
+
+    async fn replace_secret(&self, name: &str, exists: bool, new: Option<&Origin>) -> session::Result<()> {
+        let new = new.cloned().map(|origin| match origin {
+            Origin::Value(value) => secrets::Origin::Value(value),
+            Origin::File(path) => secrets::Origin::File(path),
+            Origin::Variable(name) => secrets::Origin::Variable(name),
+        });
+        let replace = &|view: &MetaView| secrets::replace(view, name, exists, new.as_ref());
+        self.call(|node| async move { change_metadata(&node, replace).await }).await
     }
 
     fn has_map(&self, map: &str) -> bool {

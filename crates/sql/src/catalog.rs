@@ -5,8 +5,7 @@ pub(crate) mod databases;
 
 use crate::data::Column;
 use crate::syntax::{Name, ObjectKind, quoted, unknown};
-use crate::tables::Table;
-use crate::tables::managed;
+use crate::tables::{Table, managed, secrets};
 use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -181,14 +180,12 @@ impl TableEntry {
         if options.is_empty() {
             return format!("CREATE TABLE {} (\n  {}\n)", quoted(name), elements.join(",\n  "));
         }
-        let options: Vec<String> =
-            options.iter().map(|(key, value)| format!("{} = {}", string(key), string(value))).collect();
-        format!(
-            "CREATE TABLE {} (\n  {}\n) WITH (\n  {}\n)",
-            quoted(name),
-            elements.join(",\n  "),
-            options.join(",\n  ")
-        )
+        let options = options.iter().map(|(key, value)| match key.strip_prefix(secrets::PREFIX) {
+            Some(option) => format!("{} = SECRET {}", string(option), quoted(value)),
+            None => format!("{} = {}", string(key), string(value)),
+        });
+        let [elements, options] = [elements, options.collect()].map(|lines| lines.join(",\n  "));
+        format!("CREATE TABLE {} (\n  {elements}\n) WITH (\n  {options}\n)", quoted(name))
     }
 }
 

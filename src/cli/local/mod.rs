@@ -144,7 +144,8 @@ impl Peers {
         let errors = log.try_clone().map_err(cannot("log file"))?;
         let mut command = Command::new(&self.program);
         // Inherited `KEYSTEAD_*` variables are meant for another peer and would act as options here.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KEYSTEAD_")) {
+        let is_setting = |name: &str| name.starts_with("KEYSTEAD_") && !name.starts_with("KEYSTEAD_SECRET_");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
             command.env_remove(name);
         }
         command.envs(self.python.iter().map(|python| (Setting::WorkerPython.variable(), python)));

@@ -16,6 +16,7 @@ pub enum Setting {
     AuditLog,
     AllowFiles,
     AllowUrls,
+    AllowSecrets,
     WorkerPython,
     WorkerMemory,
     LogFormat,
@@ -24,7 +25,7 @@ pub enum Setting {
 }
 
 impl Setting {
-    pub const ALL: [Setting; 13] = [
+    pub const ALL: [Setting; 14] = [
         Setting::TlsCert,
         Setting::TlsKey,
         Setting::TlsCa,
@@ -33,6 +34,7 @@ impl Setting {
         Setting::AuditLog,
         Setting::AllowFiles,
         Setting::AllowUrls,
+        Setting::AllowSecrets,
         Setting::WorkerPython,
         Setting::WorkerMemory,
         Setting::LogFormat,
@@ -51,6 +53,7 @@ impl Setting {
             Setting::AuditLog => "audit_log",
             Setting::AllowFiles => "allow_files",
             Setting::AllowUrls => "allow_urls",
+            Setting::AllowSecrets => "allow_secrets",
             Setting::WorkerPython => "worker_python",
             Setting::WorkerMemory => "worker_memory",
             Setting::LogFormat => "log_format",
@@ -66,7 +69,7 @@ impl Setting {
 
     /// Whether it takes several values: an array in the file, or text with commas.
     pub fn is_list(self) -> bool {
-        matches!(self, Setting::HttpHosts | Setting::AllowFiles | Setting::AllowUrls)
+        matches!(self, Setting::HttpHosts | Setting::AllowFiles | Setting::AllowUrls | Setting::AllowSecrets)
     }
 
     fn values_of_text(self, text: &str) -> Vec<String> {

@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod fuzz;
 mod paths;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod urls;
@@ -22,7 +23,8 @@ const ANY: &str = "*";
 
 static INSTALLED: OnceLock<Allowlist> = OnceLock::new();
 
-/// The directories and URLs that the connectors and stores of this process may use. A new one allows everything.
+/// The directories and URLs that the connectors and stores of this process may use. A new one allows everything,
+/// except as the place of a [secret](Allowlist::secrets).
 ///
 /// ```
 /// use keystead_connectors::Allowlist;
@@ -36,6 +38,7 @@ pub struct Allowlist {
     directories: Option<Vec<PathBuf>>,
     urls: Option<Vec<Prefix>>,
     protected: Vec<PathBuf>,
+    secrets: Vec<secrets::Place>,
 }
 
 impl Allowlist {
@@ -69,7 +72,7 @@ impl Allowlist {
         Ok(self)
     }
 
-    /// Refuses a file or directory even if it lies in one that [`Allowlist::files`] allows.
+    /// Refuses a file or directory even if it lies in one that [`Allowlist::files`] or [`Allowlist::secrets`] allows.
     pub fn protect(mut self, path: impl AsRef<Path>) -> Result<Self> {
         self.protected.push(resolved_setting(path.as_ref())?);
         // Resolved at each check too: a key is often renewed by pointing a link at a new file.
@@ -84,7 +87,8 @@ impl Allowlist {
 
     /// The list of this process. A program's own connectors can consult it.
     pub fn installed() -> &'static Allowlist {
-        static EVERYTHING: Allowlist = Allowlist { directories: None, urls: None, protected: Vec::new() };
+        static EVERYTHING: Allowlist =
+            Allowlist { directories: None, urls: None, protected: Vec::new(), secrets: Vec::new() };
         INSTALLED.get().unwrap_or(&EVERYTHING)
     }
 
@@ -97,11 +101,15 @@ impl Allowlist {
         if !is_in(directories) {
             let cause = format!("{} is outside the directories that this peer may use", shown());
             Err(refused(cause, "use an allowed directory, or add this one to --allow-files on every peer"))
-        } else if is_in(&self.protected.iter().filter_map(|path| paths::resolve(path)).collect::<Vec<_>>()) {
+        } else if real.as_ref().is_some_and(|real| self.is_protected(real)) {
             Err(refused(format!("{} belongs to the peer itself", shown()), "use another directory"))
         } else {
             Ok(())
         }
+    }
+
+    fn is_protected(&self, real: &Path) -> bool {
+        self.protected.iter().filter_map(|path| paths::resolve(path)).any(|path| real.starts_with(path))
     }
 
     /// Checks a server's URL, which must not hold secrets.

@@ -52,6 +52,7 @@ impl Prefix {
         let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         match scheme.as_str() {
             "kafka" if !has_port => authority.push_str(":9092"),
+            "mysql" if !has_port => authority.push_str(":3306"),
             "postgresql" if !has_port => authority.push_str(":5432"),
             _ => {}
         }

@@ -55,6 +55,7 @@ impl Runtime {
             pipelines,
             files,
             apps,
+            secrets: view.extensions.secrets.without_values(),
         };
         // Another request, or this one on a peer that was thought dead, may have finished first.
         let content = manifest.encode()?;

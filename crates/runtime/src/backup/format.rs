@@ -1,4 +1,4 @@
-//! The files of a backup. It has version 2 if it has apps, which 0.1.1 would leave out, and else version 1.
+//! The files of a backup. It has version 2 if it has apps or secrets, which 0.1.1 would leave out, and else version 1.
 //!
 //! `_backup` is written last. It is the line `keystead-backup VERSION CHECKSUM` and then the [`Manifest`] as JSON. A
 //! data file is a sequence of rows: the row's key after its varint length, then 0 for a deleted row, or 1 and the value
@@ -10,6 +10,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::MapDescriptor;
 use keystead_meta::apps::App;
 use keystead_meta::pipelines::CheckpointsRow;
+use keystead_meta::secrets::Origin;
 use keystead_stream::engine::varint;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -40,6 +41,9 @@ pub(super) struct Manifest {
     /// The deployed apps. Their files are entries of a map.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub apps: BTreeMap<String, App>,
+    /// The files and variables of the secrets. Of one whose value the grid stores, there is only the name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, Option<Origin>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +68,7 @@ pub(super) struct DataFile {
 impl Manifest {
     pub fn encode(&self) -> Result<Bytes> {
         let json = serde_json::to_string(self).map_err(|error| Error::internal(error.to_string()))?;
-        let version = if self.apps.is_empty() { VERSION } else { APPS_VERSION };
+        let version = if self.apps.is_empty() && self.secrets.is_empty() { VERSION } else { APPS_VERSION };
         Ok(format!("{MAGIC} {version} {:016x}\n{json}", xxh3_64(json.as_bytes())).into())
     }
 
@@ -152,6 +156,16 @@ mod tests {
         let json = concat!(
             r#"{"id":"x","created_ms":1,"maps":[],"catalog":{},"pipelines":[],"files":[],"#,
             r#""apps":{"a":{"active":1,"tasks":["t"],"versions":[]}}}"#
+        );
+        let golden = format!("keystead-backup 2 {:016x}\n{json}", xxh3_64(json.as_bytes())).into_bytes();
+        assert_eq!(Manifest::decode(&golden).unwrap().encode().unwrap(), golden);
+    }
+
+    #[test]
+    fn a_manifest_with_secrets_has_version_2() {
+        let json = concat!(
+            r#"{"id":"x","created_ms":1,"maps":[],"catalog":{},"pipelines":[],"files":[],"#,
+            r#""secrets":{"a":null,"b":{"file":"/b"}}}"#
         );
         let golden = format!("keystead-backup 2 {:016x}\n{json}", xxh3_64(json.as_bytes())).into_bytes();
         assert_eq!(Manifest::decode(&golden).unwrap().encode().unwrap(), golden);

@@ -15,7 +15,8 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{KeyCodec, MapId, MapSpec, SlotRange, ValueCodec};
 use keystead_meta::partitions::{self, Demand, Proposal, RESTORE_MARKER as MARKER};
 use keystead_meta::pipelines::{PIPELINES_VERSION, activate};
-use keystead_meta::{self as meta, MetaView};
+use keystead_meta::secrets::Origin;
+use keystead_meta::{self as meta, MetaView, RowChange};
 use std::time::Duration;
 
 const SPLIT_WAIT: Duration = Duration::from_secs(120);
@@ -70,6 +71,9 @@ impl Runtime {
         for (name, app) in &manifest.apps {
             cluster.change(&|view: &MetaView| meta::apps::replace(view, name, Some(app.clone()))).await?;
         }
+        for (name, origin) in &manifest.secrets {
+            cluster.change(&|view: &MetaView| add_secret(view, name, origin.as_ref())).await?;
+        }
         for (name, definition) in &manifest.catalog {
             cluster.change(&|view: &MetaView| meta::catalog::replace(view, name, None, Some(definition))).await?;
         }
@@ -100,6 +104,7 @@ impl Runtime {
                 }
                 meta::apps::replace(view, name, Some(app.clone()))?;
             }
+            check_secrets(view, manifest)?;
             activate(view, PIPELINES_VERSION)
         };
         check(&self.env.cluster.view())?;
@@ -183,6 +188,21 @@ impl Runtime {
             false => Ok(()),
         }
     }
+}
+
+/// A secret that the new grid has already stays as it is.
+fn add_secret(view: &MetaView, name: &str, origin: Option<&Origin>) -> Result<Vec<RowChange>> {
+    meta::secrets::replace(view, name, false, view.extensions.secrets.get(name).or(origin))
+}
+
+fn check_secrets(view: &MetaView, manifest: &Manifest) -> Result<()> {
+    let stored = manifest.secrets.iter().filter(|(_, origin)| origin.is_none()).map(|(name, _)| name.as_str());
+    let missing = Vec::from_iter(stored.filter(|name| view.extensions.secrets.get(name).is_none()));
+    if !missing.is_empty() {
+        let what = format!("a backup holds no values of secrets, and this grid lacks {}", missing.join(", "));
+        return Err(Error::new(Code::ConditionFailed, what).remedy("create each with CREATE SECRET, and restore again"));
+    }
+    manifest.secrets.iter().try_for_each(|(name, origin)| add_secret(view, name, origin.as_ref()).map(drop))
 }
 
 fn savepoint_url(url: &str, pipeline: &SavedPipeline) -> String {

@@ -1,10 +1,12 @@
 //! The physical plan of a streaming query: plain data that is stored with its pipeline.
 
+mod explain;
 mod routing;
 mod specs;
 #[doc(hidden)]
 pub mod zones;
 
+pub use explain::explain;
 #[doc(hidden)]
 pub use routing::order_key;
 pub use specs::*;

@@ -2,6 +2,7 @@
 
 use super::connectors;
 use super::normalize::Encoded;
+use super::secrets::{self, Resolver};
 use crate::data::{Row, SqlType, Value};
 use crate::expr::RowEvaluator;
 use crate::functions::Functions;
@@ -31,7 +32,11 @@ pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<
     let Op::LookupJoin(join) = &node.op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node is not a lookup join"));
     };
-    let Lookup { key, find, compares_text } = connectors::find(&join.table)?.lookup(&join.table, &join.keys)?;
+    let outline = Resolver::placeholders(&join.table);
+    let Lookup { key, mut find, compares_text } = connectors::find(&outline)?.lookup(&outline, &join.keys)?;
+    if secrets::has_any(&join.table) {
+        find = secrets::find(&join.table, join.keys.clone(), functions)?;
+    }
     let types: Vec<SqlType> = node.columns.iter().map(|column| column.ty.clone()).collect();
     let spec = Arc::new(Spec {
         find,

@@ -5,12 +5,16 @@
 #[doc(hidden)]
 pub mod changelog;
 mod connectors;
+#[doc(hidden)]
+pub mod derived;
 mod formats;
 mod lookup;
 #[doc(hidden)]
 pub mod managed;
 mod normalize;
 mod options;
+#[doc(hidden)]
+pub mod secrets;
 mod sink;
 mod source;
 #[doc(hidden)]
@@ -19,6 +23,7 @@ mod upserts;
 #[doc(hidden)]
 pub mod writers;
 
+pub(crate) use connectors::cdc;
 #[doc(hidden)]
 pub use connectors::filesystem::{commits_by_watermark, rolls_files};
 pub use connectors::keystead::MapFormat;
@@ -38,9 +43,11 @@ pub(crate) use {
 };
 
 use crate::data::Column;
+use crate::functions::Functions;
 use crate::plan::{Op, Plan};
 use connectors::Access;
 use keystead_stream::Result;
+use secrets::Resolver;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -110,8 +117,17 @@ impl Table {
     /// A copy without secrets, for listings and plans.
     #[must_use]
     pub fn redacted(&self) -> Table {
-        let options = self.options.iter().map(|(name, value)| (name.clone(), options::redact(name, value)));
-        Table { options: options.collect(), ..self.clone() }
+        let mut table = self.clone();
+        let literals = table.options.iter_mut().filter(|(name, _)| !name.starts_with(secrets::PREFIX));
+        literals.for_each(|(name, value)| *value = options::redact(name, value));
+        table
+    }
+
+    /// Sets an option, in place of its literal or its reference to a secret.
+    #[doc(hidden)]
+    pub fn set_option(&mut self, key: &str, value: &str) {
+        self.options.retain(|old, _| secrets::option_of(old) != secrets::option_of(key));
+        self.options.insert(key.to_owned(), value.to_owned());
     }
 
     /// The metadata key of a column; `None` for a physical one.
@@ -134,6 +150,8 @@ impl fmt::Debug for Table {
 
 /// Checks a table's connector, options and metadata columns, without I/O.
 pub fn check(table: &Table) -> Result<()> {
+    secrets::check(table)?;
+    let table = &Resolver::placeholders(table);
     let connector = connectors::find(table)?;
     let mut known = connector.options(table)?;
     known.push(DISTRIBUTION.to_owned());
@@ -151,9 +169,26 @@ pub fn check(table: &Table) -> Result<()> {
     connector.capabilities(table).map(drop)
 }
 
-/// Whether a node has a format, metadata or a file sink that peers of 0.1.1 would refuse or misread.
-fn has_new_connector(op: &Op) -> bool {
+/// The table that a node reads or writes.
+fn table_of(op: &Op) -> Option<&Table> {
     match op {
+        Op::Scan(scan) => Some(&scan.table),
+        Op::LookupJoin(join) => Some(&join.table),
+        Op::Insert(table) => Some(table),
+        _ => None,
+    }
+}
+
+/// Whether a node has a connector, secret, format, metadata or file sink that peers of 0.1.1 would refuse or misread.
+fn has_new_connector(op: &Op) -> bool {
+    let is_new = |table: &Table| {
+        secrets::has_any(table)
+            || table.has_schema_format()
+            || matches!(table.connector(), "http" | "http-sink" | "http-async-sink" | "rest-lookup")
+            || table.option("url").is_some_and(|url| url.starts_with("jdbc:mysql:") || url.starts_with("jdbc:mariadb:"))
+    };
+    match op {
+        _ if table_of(op).is_some_and(is_new) => true,
         Op::Scan(scan) => {
             changelog::is_binlog(&scan.table) || scan.table.metadata.iter().any(|(key, _)| scan.table.is_of_format(key))
         }
@@ -164,19 +199,21 @@ fn has_new_connector(op: &Op) -> bool {
 
 /// What can be done with a table.
 pub fn capabilities(table: &Table) -> Result<Capabilities> {
-    connectors::find(table)?.capabilities(table)
+    connectors::find(table)?.capabilities(&Resolver::placeholders(table))
 }
 
 /// Contacts every table of a plan from this machine, to report a missing file, topic or table or a wrong password
 /// before a launch. Blocks.
 pub fn probe(plan: &Plan) -> Result<()> {
+    probe_with(plan, &Resolver::of(&Functions::new()))
+}
+
+/// As [`probe`], with a grid's secrets.
+#[doc(hidden)]
+pub fn probe_with(plan: &Plan, resolver: &Resolver) -> Result<()> {
     plan.nodes.iter().try_for_each(|node| {
-        let (table, access) = match &node.op {
-            Op::Scan(scan) => (&scan.table, Access::Read),
-            Op::LookupJoin(join) => (&join.table, Access::Read),
-            Op::Insert(table) => (table, Access::Write),
-            _ => return Ok(()),
-        };
-        connectors::find(table)?.probe(table, access)
+        let Some(table) = table_of(&node.op) else { return Ok(()) };
+        let access = if matches!(node.op, Op::Insert(_)) { Access::Write } else { Access::Read };
+        resolver.once(table, |table| connectors::find(table)?.probe(table, access))
     })
 }

@@ -32,6 +32,10 @@ const SECRET_WORDS: [&str; 12] = [
     "access-key",
     "oauthbearer.config",
 ];
+/// Any header may carry a key.
+const HEADERS: [&str; 2] = ["http.sink.header.", "http.source.lookup.header."];
+/// Options that end like this hold no secret, whatever words they have.
+const PUBLIC_ENDS: [&str; 3] = [".credentials-source", ".schema", ".descriptor-set"];
 
 impl Table {
     pub(super) fn option(&self, name: &str) -> Option<&str> {
@@ -180,8 +184,10 @@ pub(super) fn printable(text: &str) -> String {
 
 /// An option's value without secrets.
 pub(super) fn redact(name: &str, value: &str) -> String {
-    if is_secret(name) && !name.starts_with(super::managed::DEFAULT) {
+    if is_hidden(name) || name == "http.request.body-template" {
         return HIDDEN.to_owned();
+    } else if is_public(name) {
+        return value.to_owned();
     } else if name == "path" && value.contains(['?', '@']) && !value.starts_with("file:") {
         return keystead_connectors::store::redact(value);
     }
@@ -190,6 +196,8 @@ pub(super) fn redact(name: &str, value: &str) -> String {
         let has_secret = value.rsplit_once('=').is_some_and(|(before, _)| is_secret(before));
         return if has_secret { HIDDEN } else { value }.to_owned();
     };
+    // Web services give their keys any name.
+    let is_secret = |query: &str| name == "url" && scheme.starts_with("http") || is_secret(query);
     // A password may hold any character, so the user's part ends at the last `@`.
     let (user, address) = match rest.rsplit_once('@') {
         Some((user, _)) if user.split_once('?').is_some_and(|(_, query)| is_secret(query)) => {
@@ -205,6 +213,21 @@ pub(super) fn redact(name: &str, value: &str) -> String {
         Some((path, query)) if is_secret(query) => format!("{scheme}://{user}{path}?{HIDDEN}"),
         _ => format!("{scheme}://{user}{address}"),
     }
+}
+
+fn is_public(name: &str) -> bool {
+    PUBLIC_ENDS.iter().any(|end| name.ends_with(end))
+}
+
+fn is_hidden(name: &str) -> bool {
+    HEADERS.iter().any(|start| name.starts_with(start))
+        || name.ends_with("basic-auth.user-info")
+        || is_secret(name) && !is_public(name) && !name.starts_with(super::managed::DEFAULT)
+}
+
+/// Whether an option says who logs in, or proves it.
+pub(super) fn is_credential(name: &str) -> bool {
+    !name.contains(':') && (is_hidden(name) || name.rsplit('.').next() == Some("username"))
 }
 
 fn is_secret(name: &str) -> bool {

@@ -2,10 +2,12 @@
 //!
 //! Rows are encoded where they are produced, so one that cannot be written follows the error policy.
 
+use super::secrets::{self, Resolver};
 use super::upserts::{self, Duplicates, Materializer};
 use super::{Table, connectors, writers};
 use crate::data::Value;
 use crate::expr::Expr;
+use crate::functions::Functions;
 use crate::plan::{Op, Plan};
 use keystead_stream::engine::{
     Code, Context, Kind, MapCodec, Node, Operator, Output, Publisher, Record, Role, Routing, StateSpec, StateView,
@@ -79,7 +81,7 @@ pub(crate) enum Writing {
 
 /// Where a table is written, as text without secrets, and how.
 pub(crate) fn destination(table: &Table) -> Result<(String, Writing)> {
-    let Target { label, mode, .. } = connectors::find(table)?.target(table)?;
+    let Target { label, mode, .. } = connectors::find(table)?.target(&Resolver::placeholders(table))?;
     let writing = match mode {
         _ if matches!(table.connector(), "print" | "blackhole") => Writing::Nothing,
         Mode::Upserts(_) => Writing::ByKey,
@@ -90,17 +92,20 @@ pub(crate) fn destination(table: &Table) -> Result<(String, Writing)> {
 }
 
 /// The end of the dataflow for the `Insert` at `node`. `from_stage` says that a single stage produces its input.
-pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool) -> Result<Sink> {
+pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool, functions: &Functions) -> Result<Sink> {
     let Op::Insert(table) = &plan.nodes[node].op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node is not an insert"));
     };
     let connector = connectors::find(table)?;
     connectors::check_writable(table, &connector.metadata())?;
-    let Target { label, mode, encode, end } = connector.target(table)?;
+    let Target { label, mode, encode, end } = connector.target(&Resolver::placeholders(table))?;
     let (role, code, routing) = match end {
         End::Discard => return Ok(Sink { nodes: Vec::new(), emit: Arc::new(|_, _, _, _, _| Ok(())) }),
         End::Map { map, key, codec } => (Role::MapSink { map, key, codec }, Code::BuiltIn, Routing::Keyed),
-        End::Publish { publisher, linger } => {
+        End::Publish { mut publisher, linger } => {
+            if secrets::has_any(table) {
+                publisher = secrets::publisher(table, publisher, functions)?;
+            }
             (Role::Sink { linger_ms: linger.as_millis() as u64 }, Code::Sink(publisher), Routing::Forward)
         }
     };

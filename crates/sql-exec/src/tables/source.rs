@@ -1,6 +1,8 @@
 //! The reading side of a connector: splits that give batches of rows and can be replayed.
 
+use super::secrets::{self, Resolver};
 use super::{connectors, options};
+use crate::functions::Functions;
 use crate::plan::Scan;
 use arrow::array::RecordBatch;
 use keystead_stream::engine::Kind;
@@ -80,9 +82,12 @@ pub(crate) trait BatchReader: Send {
 }
 
 /// The source of a scan. It does no I/O.
-pub(crate) fn source(scan: &Scan) -> Result<Source> {
+pub(crate) fn source(scan: &Scan, functions: &Functions) -> Result<Source> {
     let idle = scan.table.duration(options::IDLE_TIMEOUT)?.filter(|idle| !idle.is_zero());
-    let source = connectors::find(&scan.table)?.source(&scan.table, &scan.read)?;
+    let mut source = connectors::find(&scan.table)?.source(&Resolver::placeholders(&scan.table), &scan.read)?;
+    if secrets::has_any(&scan.table) {
+        source.open = secrets::open(&scan.table, scan.read.clone(), functions)?;
+    }
     Ok(Source { idle_after_ms: idle.map(|idle| idle.as_millis() as u64), ..source })
 }
 

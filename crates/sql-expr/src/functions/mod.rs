@@ -139,7 +139,12 @@ pub struct Functions {
     now: Option<Timestamp>,
     remote: workers::Remote,
     zone: Option<zones::Zone>,
+    secrets: Option<ReadSecret>,
 }
+
+/// Gives the current value of one of a grid's secrets. May block.
+#[doc(hidden)]
+pub type ReadSecret = Arc<dyn Fn(&str) -> Result<String> + Send + Sync>;
 
 impl fmt::Debug for Functions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -263,6 +268,17 @@ impl Functions {
     #[doc(hidden)]
     pub fn at(&self, now: Timestamp) -> Functions {
         Functions { now: Some(now), ..self.clone() }
+    }
+
+    /// The same with a grid's secrets. No function reads them: this is how they reach the connectors of a plan.
+    #[doc(hidden)]
+    pub fn with_secrets(&self, secrets: ReadSecret) -> Functions {
+        Functions { secrets: Some(secrets), ..self.clone() }
+    }
+
+    #[doc(hidden)]
+    pub fn secrets(&self) -> Option<&ReadSecret> {
+        self.secrets.as_ref()
     }
 
     /// Whether the clock stands still.

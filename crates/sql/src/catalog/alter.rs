@@ -6,7 +6,7 @@ use crate::planner;
 use crate::syntax::{
     Change, ColumnKind, Create, Definition, MAX_COLUMNS, Name, Place, TableSyntax, invalid, refuse, unknown,
 };
-use crate::tables::managed;
+use crate::tables::{managed, secrets::option_of};
 use keystead_stream::Result;
 
 /// Followed by a column's name, these options are part of its definition.
@@ -87,10 +87,10 @@ fn apply(table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool
             }
         }
         Change::Set(key, value) => {
-            table.options.retain(|(old, _)| old.text != key.text);
+            table.options.retain(|(old, _)| option_of(&old.text) != option_of(&key.text));
             table.options.push((key, value));
         }
-        Change::Reset(key) => table.options.retain(|(old, _)| old.text != key),
+        Change::Reset(key) => table.options.retain(|(old, _)| option_of(&old.text) != key),
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use crate::data::{Column, SqlType};
 use crate::syntax::{
     ColumnKind, Create, Definition, Feature, Inherit, Name, Query, TableSyntax, invalid, refuse, unknown,
 };
-use crate::tables::{self, Table};
+use crate::tables::{self, Table, secrets::option_of};
 use keystead_stream::Result;
 use std::collections::BTreeSet;
 
@@ -61,7 +61,8 @@ pub(super) fn find_column(what: &str, columns: &[Column], name: &Name) -> Result
 
 fn table(name: &Name, syntax: &TableSyntax, environment: &Environment) -> Result<TableEntry> {
     check_distinct("column", syntax.columns.iter().map(|(name, _)| name))?;
-    check_distinct("option", syntax.options.iter().map(|(key, _)| key))?;
+    let options = syntax.options.iter().map(|(key, _)| Name { text: option_of(&key.text).to_owned(), ..key.clone() });
+    check_distinct("option", &Vec::from_iter(options))?;
     check_distinct("key column", &syntax.primary_key)?;
     let table = connector_table(name, syntax)?;
     let types: Vec<SqlType> = table.columns.iter().map(|column| column.ty.clone()).collect();
@@ -122,8 +123,8 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
     let table = Table { name: name.text.clone(), columns, metadata, primary_key, options };
     tables::check(&table).map_err(|error| {
         let mut quoted = error.cause().split(['`', '\'']).skip(1).step_by(2);
-        let option =
-            quoted.find_map(|word| syntax.options.iter().find(|(key, value)| key.text == word || value == word));
+        let option = quoted
+            .find_map(|word| syntax.options.iter().find(|(key, value)| option_of(&key.text) == word || value == word));
         let at = option.map_or(name, |(key, _)| key).location();
         error.at(at)
     })?;
@@ -189,9 +190,9 @@ pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSynta
         let (feature, has_own) = match key.as_str() {
             tables::DISTRIBUTION => (Feature::Distribution, own.options.iter().any(|(own, _)| own.text == *key)),
             PARTITION_KEYS => (Feature::Partitions, !own.partition_keys.is_empty()),
-            _ => (Feature::Options, own.options.iter().any(|(own, _)| own.text == *key)),
+            _ => (Feature::Options, own.options.iter().any(|(own, _)| option_of(&own.text) == option_of(key))),
         };
-        if takes(feature, has_own, &format!("the option '{key}'"))? {
+        if takes(feature, has_own, &format!("the option '{}'", option_of(key)))? {
             merged.options.push((named(key), value.clone()));
         }
     }

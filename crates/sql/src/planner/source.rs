@@ -90,7 +90,7 @@ pub(super) fn nullable_schema(columns: &[Column], types: &[DataType]) -> SchemaR
 /// A table with the options of a hint.
 pub(super) fn with_options(table: &Table, options: &[(String, String)]) -> Result<Table> {
     let mut table = table.clone();
-    table.options.extend(options.iter().cloned());
+    options.iter().for_each(|(key, value)| table.set_option(key, value));
     tables::check(&table)?;
     Ok(table)
 }

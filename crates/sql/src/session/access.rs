@@ -7,7 +7,7 @@ use crate::catalog::{Catalog, Entry};
 use crate::plan::{Op, Plan};
 use crate::planner;
 use crate::syntax::{Query, on_large_stack};
-use crate::tables::{MapFormat, Table};
+use crate::tables::{MapFormat, Table, secrets};
 
 /// Connectors that reach nothing. Every other one, except that of maps, is external.
 const INERT_CONNECTORS: [&str; 2] = ["blackhole", "datagen"];
@@ -70,7 +70,7 @@ pub(super) fn is_unchanged(used: &Table, stored: &Table) -> bool {
         table.options.retain(|name, _| !name.starts_with(WATERMARK_OPTIONS) && !name.ends_with("json.read-arrays"));
         table
     };
-    essence(used) == essence(stored)
+    essence(used) == essence(stored) && secrets::references(used).eq(secrets::references(stored))
 }
 
 /// What reading or writing a table needs. Choosing the options of an external table is choosing what the peers connect

@@ -124,7 +124,12 @@ impl Guard {
     }
 
     /// Runs an administrative action and records it, also if its statement is cancelled.
-    async fn audited<T>(&self, action: &str, resource: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) async fn audited<T>(
+        &self,
+        action: &str,
+        resource: &str,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let cause = "the statement was cancelled; the action may have taken effect";
         let outcome = Err(Error::new(ErrorKind::Unavailable, cause, ""));
         let mut record = Record { caller: &*self.caller, action, resource, outcome };

@@ -73,8 +73,7 @@ impl Session {
             ));
         }
         self.prepare_streams(&plan).await?;
-        let probing = tokio::task::spawn_blocking(move || tables::probe(&plan).map(|()| plan));
-        Ok(probing.await.map_err(|error| Error::new(ErrorKind::Panicked, error.to_string(), ""))??)
+        self.blocking(move |resolver| tables::probe_with(&plan, resolver).map(|()| plan)).await
     }
 
     /// Waits for a job's end if the session asks for that. Otherwise returns the job, which is still running.

@@ -268,9 +268,12 @@ impl Session {
         {
             self.check_definition(&like.text, objects.catalog.find(like)?, &objects.catalog)?;
         }
-        let entry = self.define(create, &objects).await?;
-        if matches!(&entry, Entry::Table(entry) if is_external(&entry.table)) {
+        let entry = self.define(&self.with_derived_columns(create.clone()).await?, &objects).await?;
+        if let Entry::Table(entry) = &entry
+            && is_external(&entry.table)
+        {
             self.check_administrator()?;
+            self.check_secrets(entry.table.clone()).await?;
         }
         if let Entry::Table(entry) = &entry
             && managed::is_managed(&entry.table)

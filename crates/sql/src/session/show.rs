@@ -71,6 +71,7 @@ impl Session {
         let (objects, one) =
             (self.objects().await?, |column, name: &str| Outcome::text(TAG, [column], [[name.to_owned()]]));
         let mut outcome = match listing {
+            Listing::Secrets => self.show_secrets(&objects).await?,
             Listing::Catalogs => one("catalog name", DEFAULT_CATALOG),
             Listing::CurrentCatalog => one("current catalog name", DEFAULT_CATALOG),
             Listing::CurrentDatabase => {

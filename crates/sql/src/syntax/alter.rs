@@ -71,7 +71,7 @@ fn changes(cursor: &mut Cursor<'_>) -> Result<Vec<Change>> {
     }
     let is_list = cursor.peek() == Some(&Token::LParen);
     Ok(vec![match verb {
-        "SET" => return Ok(cursor.options()?.into_iter().map(|(key, value)| Change::Set(key, value)).collect()),
+        "SET" => return Ok(cursor.options(true)?.into_iter().map(|(key, it)| Change::Set(key, it)).collect()),
         "RESET" => return cursor.list(|cursor| cursor.string().map(Change::Reset)),
         "RENAME" => Change::RenameColumn(column(cursor)?, cursor.expect("TO").and_then(|()| cursor.name())?),
         "DROP" if is_list => return cursor.list(|cursor| cursor.name().map(|name| Change::DropColumn(name, false))),

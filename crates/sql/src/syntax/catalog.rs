@@ -39,10 +39,12 @@ pub(crate) enum CatalogStatement {
         alteration: Alteration,
     },
     Show(Listing, Option<Pattern>),
+    Secret(crate::tables::secrets::Change),
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Listing {
+    Secrets,
     Catalogs,
     CurrentCatalog,
     Databases,
@@ -102,13 +104,18 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<Statement>> {
         return Err(cursor.unsupported("USE MODULES", "leave it out: a grid has only the module core"));
     } else if cursor.eat("USE") {
         CatalogStatement::Use(cursor.database_name()?)
+    } else if let Some(change) = super::secrets::parse(cursor)? {
+        CatalogStatement::Secret(change)
     } else if cursor.eat("CREATE DATABASE") {
         let (if_not_exists, name, comment) =
             (cursor.eat("IF NOT EXISTS"), cursor.database_name()?, table::comment(cursor)?);
-        let options = if cursor.eat("WITH") { cursor.options()? } else { Vec::new() };
+        let options = if cursor.eat("WITH") { cursor.options(false)? } else { Vec::new() };
         CatalogStatement::CreateDatabase { name, if_not_exists, comment, options }
     } else if cursor.eat("ALTER DATABASE") {
-        CatalogStatement::AlterDatabase(cursor.database_name()?, cursor.expect("SET").and_then(|()| cursor.options())?)
+        CatalogStatement::AlterDatabase(
+            cursor.database_name()?,
+            cursor.expect("SET").and_then(|()| cursor.options(false))?,
+        )
     } else if cursor.eat("DROP DATABASE") {
         let (if_exists, name) = (cursor.eat("IF EXISTS"), cursor.database_name()?);
         CatalogStatement::DropDatabase { name, if_exists, cascades: !cursor.eat("RESTRICT") && cursor.eat("CASCADE") }
@@ -132,7 +139,7 @@ fn catalog_name(cursor: &mut Cursor<'_>) -> Result<Name> {
 
 fn listing(cursor: &mut Cursor<'_>) -> Result<Option<Listing>> {
     const WORDS: &str = "CATALOGS,CURRENT CATALOG,DATABASES,CURRENT DATABASE,MODULES,FULL MODULES,JARS,PROCEDURES,TABLES,\
-        VIEWS,MATERIALIZED VIEWS,FUNCTIONS,USER FUNCTIONS,COLUMNS,PARTITIONS";
+        VIEWS,MATERIALIZED VIEWS,FUNCTIONS,USER FUNCTIONS,COLUMNS,PARTITIONS,SECRETS";
     let Some(words) =
         cursor.sees("SHOW").then(|| WORDS.split(',').find(|words| cursor.eat(&format!("SHOW {words}")))).flatten()
     else {
@@ -140,6 +147,7 @@ fn listing(cursor: &mut Cursor<'_>) -> Result<Option<Listing>> {
     };
     let has_place = |cursor: &mut Cursor<'_>| cursor.eat("FROM") || cursor.eat("IN");
     Ok(Some(match words {
+        "SECRETS" => Listing::Secrets,
         "CATALOGS" => Listing::Catalogs,
         "CURRENT CATALOG" => Listing::CurrentCatalog,
         "CURRENT DATABASE" => Listing::CurrentDatabase,

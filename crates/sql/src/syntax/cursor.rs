@@ -147,12 +147,15 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Reads `('key' = 'value', ...)`.
-    pub(super) fn options(&mut self) -> Result<Vec<(Name, String)>> {
+    /// Reads `('key' = 'value', ...)`. A table's value may be `SECRET name`.
+    pub(super) fn options(&mut self, of_table: bool) -> Result<Vec<(Name, String)>> {
         self.list(|cursor| {
             let at = cursor.here();
             let key = Name::new(cursor.string()?, at);
             cursor.expect_token(&Token::Eq)?;
+            if of_table && cursor.eat("SECRET") {
+                return Ok((Name::new([crate::tables::secrets::PREFIX, &key.text].concat(), at), cursor.name()?.text));
+            }
             Ok((key, cursor.string()?))
         })
     }
@@ -171,7 +174,7 @@ pub(super) fn hinted_options(lexeme: &Lexeme) -> Result<Vec<(String, String)>> {
     let lexemes = lex(hint, lexeme.span.end)?;
     let mut cursor = Cursor::new(hint, &lexemes);
     cursor.take_until(|next| next.is("OPTIONS"));
-    let options = if cursor.eat("OPTIONS") { cursor.options() } else { Ok(Vec::new()) };
+    let options = if cursor.eat("OPTIONS") { cursor.options(true) } else { Ok(Vec::new()) };
     let options = options.map_err(|error| error.at(position(lexeme.span.end)))?;
     Ok(options.into_iter().map(|(key, value)| (key.text, value)).collect())
 }

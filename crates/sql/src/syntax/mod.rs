@@ -13,6 +13,7 @@ mod names;
 mod query;
 mod scope;
 mod script;
+mod secrets;
 mod statements;
 mod table;
 #[cfg(test)]

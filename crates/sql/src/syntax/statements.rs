@@ -19,7 +19,7 @@ const QUERIES: [&str; 4] = ["SELECT", "WITH", "VALUES", "TABLE"];
 const CONNECTION: [&str; 10] =
     ["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE", "DISCARD", "DEALLOCATE"];
 const UNSUPPORTED: [(&str, &str); 5] = [
-    ("ALTER", "it changes a TABLE, VIEW or DATABASE; replace anything else, or drop it and create it again"),
+    ("ALTER", "it changes a TABLE, VIEW, DATABASE or SECRET; replace anything else, or drop and create it"),
     ("MERGE", "use INSERT with ON CONFLICT"),
     ("ADD", "connectors are built in, and functions come from workers"),
     ("LOAD", "connectors are built in, and functions come from workers"),
@@ -226,7 +226,7 @@ fn create(cursor: &mut Cursor<'_>) -> Result<Statement> {
         let columns = column_names(cursor)?;
         table::comment(cursor)?;
         if kind == ObjectKind::MaterializedView && cursor.eat("WITH") {
-            for (key, value) in cursor.options()? {
+            for (key, value) in cursor.options(false)? {
                 if key.text != "redis.prefix" {
                     return Err(invalid("the only option of a materialized view is 'redis.prefix'").at(key.location()));
                 }

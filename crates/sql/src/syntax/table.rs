@@ -94,7 +94,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
         table.partition_keys = cursor.list(Cursor::name)?;
     }
     if cursor.eat("WITH") {
-        table.options.extend(cursor.options()?);
+        table.options.extend(cursor.options(true)?);
     }
     if cursor.eat("LIKE") {
         table.like = Some((cursor.object_name()?, like_options(cursor)?));

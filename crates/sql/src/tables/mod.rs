@@ -7,3 +7,5 @@ mod tests;
 use keystead_sql_exec::tables::values;
 pub use keystead_sql_exec::tables::{Capabilities, MapFormat, Table, capabilities, check, probe, read_json};
 pub(crate) use keystead_sql_exec::tables::{DISTRIBUTION, changelog, holds_secret, managed, upgrades, writers};
+#[doc(hidden)]
+pub use keystead_sql_exec::tables::{derived, probe_with, secrets};

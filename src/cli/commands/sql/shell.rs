@@ -16,7 +16,8 @@ const HISTORY_ENTRIES: usize = 1_000;
 const HELP: &str = "End a statement with a semicolon. Ctrl-C stops a query; Ctrl-D or quit leaves. \
     Try SHOW TABLES; or SHOW JOBS;";
 /// A statement that has one of these words stays out of the history file.
-const SECRETS: [&str; 6] = ["password", "secret", "token", "credential", "jaas", "api-key"];
+const SECRETS: [&str; 9] =
+    ["password", "secret", "token", "credential", "jaas", "api-key", "user-info", ".header.", "body-template"];
 
 fn history_file() -> Option<PathBuf> {
     let directory = directories::BaseDirs::new()?.data_dir().join("keystead");
@@ -25,8 +26,8 @@ fn history_file() -> Option<PathBuf> {
 
 fn may_hold_secret(text: &str) -> bool {
     let text = text.to_lowercase();
-    // A URL may have a password in front of its host.
-    SECRETS.iter().any(|word| text.contains(word)) || text.contains("://") && text.contains('@')
+    // A URL may have a password in front of its host, or a key among its parameters.
+    SECRETS.iter().any(|word| text.contains(word)) || text.contains("://") && text.contains(['@', '?'])
 }
 
 fn terminal_failed(error: ReadlineError) -> Error {

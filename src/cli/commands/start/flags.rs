@@ -64,6 +64,12 @@ fn describe(setting: Setting) -> [&'static str; 4] {
             SECURITY,
             "Stores and servers that they may use, such as s3://bucket/path or kafka://host:9092 [same default]",
         ],
+        Setting::AllowSecrets => [
+            "allow-secrets",
+            "PLACES",
+            SECURITY,
+            "Directories and variables (env:NAME, env:PREFIX*) that secrets may name, besides env:KEYSTEAD_SECRET_*",
+        ],
         Setting::WorkerPython => [
             "worker-python",
             "PROGRAM",

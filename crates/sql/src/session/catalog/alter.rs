@@ -44,6 +44,7 @@ impl Session {
         };
         if let (Entry::Table(before), Entry::Table(after)) = (&old.entry, &entry) {
             check_altered(before, after).map_err(|error| error.at(name.location()))?;
+            self.check_secrets(after.table.clone()).await?;
         }
         self.check_views_fit(key, &entry, None, &objects).await?;
         let mut stored = Stored::new(entry, None).created_at(old.created_ms);

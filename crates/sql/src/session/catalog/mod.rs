@@ -3,6 +3,8 @@
 mod alter;
 mod create_as;
 mod databases;
+mod derived;
+mod secrets;
 
 use super::{Outcome, Result, Session};
 use crate::syntax::{CatalogStatement, Statement};
@@ -32,6 +34,7 @@ impl Session {
             CreateDatabase { name, if_not_exists, comment, options } => {
                 self.create_database(name, *if_not_exists, comment, options).await
             }
+            CatalogStatement::Secret(change) => self.change_secret(change).await,
             AlterDatabase(name, options) => self.alter_database(name, options).await,
             DropDatabase { name, if_exists, cascades } => self.drop_database(name, *if_exists, *cascades).await,
             CreateAs { create, order, query, must_exist } => self.create_as(create, order, query, *must_exist).await,

@@ -1,6 +1,7 @@
 //! What tables of the grid need from the peer.
 
 use crate::session::{AppFunctions, Error, Result};
+use crate::tables::secrets::Origin;
 use keystead_stream::{KeyFormat, MapCodec};
 use serde_json::Value as Json;
 
@@ -17,6 +18,11 @@ pub trait Store: keystead_sql_direct::Store {
 
     /// Gives a function a further name, or removes that name.
     async fn name_function(&self, name: &str, function: Option<&str>) -> Result<()>;
+
+    /// The secrets as of the same moment, each with its origin unless that is its value.
+    fn secrets(&self) -> std::collections::BTreeMap<String, Option<Origin>>;
+    /// Sets or deletes a secret, provided that it still `exists` or not.
+    async fn replace_secret(&self, name: &str, exists: bool, new: Option<&Origin>) -> Result<()>;
 
     /// The pipelines that follow a map, as of the same moment.
     fn followers(&self, map: &str) -> Vec<String>;

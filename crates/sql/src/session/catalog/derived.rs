@@ -1,0 +1,28 @@
+//! Gives a table that declares no physical column those of its schema.
+
+use crate::data::Column;
+use crate::session::{Error, Result, Session, access};
+use crate::syntax::{ColumnKind, Create, Definition, MAX_COLUMNS, Name};
+use crate::tables::{Table, derived};
+
+impl Session {
+    pub(in crate::session) async fn with_derived_columns(&self, mut create: Create) -> Result<Create> {
+        let Create { name, definition: Definition::Table(syntax), .. } = &mut create else { return Ok(create) };
+        let options = syntax.options.iter().map(|(key, value)| (key.text.clone(), value.clone())).collect();
+        let table = Table { name: name.text.clone(), columns: vec![], metadata: vec![], primary_key: vec![], options };
+        let has_own = syntax.columns.iter().any(|(_, kind)| matches!(kind, ColumnKind::Physical { .. }));
+        if has_own || syntax.like.is_some() || !access::is_external(&table) {
+            return Ok(create);
+        }
+        self.check_administrator()?;
+        let columns = self.blocking(move |resolver| resolver.once(&table, derived::columns)).await?.unwrap_or_default();
+        if columns.len() + syntax.columns.len() > MAX_COLUMNS {
+            return Err(Error::invalid(format!("a table has at most {MAX_COLUMNS} columns"), "declare those you need"));
+        }
+        let declare = |Column { name: text, ty, nullable }| {
+            (Name { text, ..name.clone() }, ColumnKind::Physical { ty, nullable })
+        };
+        syntax.columns.splice(..0, columns.into_iter().map(declare));
+        Ok(create)
+    }
+}

@@ -15,6 +15,8 @@ const PREREQUISITES: &[(&str, &str)] = &[
     ("kafka", "see `.ci/servers start kafka`"),
     ("kinesis", "see `.ci/servers start kinesis`"),
     ("loop-device", "run as root on a machine that can mount one"),
+    ("mariadb", "see `.ci/servers start mariadb`"),
+    ("mysql", "see `.ci/servers start mysql`"),
     ("opensearch", "see `.ci/servers start opensearch`"),
     ("playwright", "pip install playwright; KEYSTEAD_PYTHON names the Python"),
     ("postgres", "see `.ci/servers start postgres`"),
@@ -23,8 +25,10 @@ const PREREQUISITES: &[(&str, &str)] = &[
     ("psycopg", "pip install psycopg redis; KEYSTEAD_PYTHON names the Python"),
     ("python", "install python3"),
     ("redis", "install redis-server and redis-cli"),
+    ("registry", "see `.ci/servers start registry`"),
     ("s3", "see `.ci/servers start s3`"),
     ("shared", "the data sets and reference results belong in ../shared"),
+    ("sysbench", "install sysbench"),
 ];
 
 /// Returns `is_present`. If it is false, reports the test as skipped, and the caller must return.

@@ -1,7 +1,8 @@
 //! The messages that are read and written, and the buffer that holds those of one partition.
 
+use keystead_stream::engine::contain;
 use rdkafka::Message;
-use rdkafka::message::{BorrowedMessage, Headers};
+use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Headers};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -73,8 +74,7 @@ impl Buffer {
             self.bytes.len() - bytes.len()..self.bytes.len()
         };
         let (key, value) = (message.key().map(&mut copy), message.payload().map(&mut copy));
-        let headers = with_headers.then(|| message.headers()).flatten().into_iter().flat_map(Headers::iter);
-        let headers: Vec<Header> = headers.map(|header| (header.key.to_owned(), header.value.map(Vec::from))).collect();
+        let headers = with_headers.then(|| message.headers()).flatten().map(copy_headers).unwrap_or_default();
         let in_headers: usize =
             headers.iter().map(|(name, value)| name.len() + value.as_ref().map_or(0, Vec::len)).sum();
         let (offset, timestamp) = (message.offset(), message.timestamp().to_millis());
@@ -88,4 +88,13 @@ impl Buffer {
         let (offset, timestamp) = (*offset, *timestamp);
         Some(KafkaMessage { topic, partition, offset, timestamp, key: bytes(key), value: bytes(value), headers })
     }
+}
+
+/// The bindings panic at a name that is not UTF-8, which would stop the source at that message for good.
+fn copy_headers(headers: &BorrowedHeaders) -> Vec<Header> {
+    let copy = |at| match contain(|| Ok(headers.get(at))) {
+        Ok(header) => (header.key.to_owned(), header.value.map(Vec::from)),
+        Err(_) => (char::REPLACEMENT_CHARACTER.to_string(), None),
+    };
+    (0..headers.count()).map(copy).collect()
 }

@@ -162,6 +162,10 @@ impl Kafka {
         }
         let mut config = ClientConfig::new();
         config.set("client.id", "keystead").set("reconnect.backoff.max.ms", "1000");
+        if must_find_authorities() {
+            // librdkafka ignores this if `ssl.ca.pem` is set.
+            config.set("ssl.ca.location", "probe");
+        }
         config.extend(defaults.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         for (name, value) in &self.properties {
             config.extend(self.translate(name, value)?);
@@ -215,6 +219,14 @@ impl Kafka {
             _ => vec![pair(RENAMED.iter().find(|(java, _)| *java == name).map_or(name, |(_, own)| own), value)],
         })
     }
+}
+
+/// Whether OpenSSL does not know where the system's authorities are. A vendored one looks only in `/usr/local/ssl`
+/// and where its variables point.
+fn must_find_authorities() -> bool {
+    let is_vendored =
+        cfg!(feature = "vendored-openssl") && matches!(option_env!("OPENSSL_NO_VENDOR"), None | Some("0"));
+    is_vendored && ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().all(|name| std::env::var_os(name).is_none())
 }
 
 /// The value of `name="value"` in a JAAS configuration.

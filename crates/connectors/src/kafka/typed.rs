@@ -113,6 +113,21 @@ impl<T: 'static> ToKafka<T> {
         let ToKafka { writer, encode } = self;
         ToKafka::new(writer, move |event| Ok(KafkaRecord { key: Some(key(event).into()), ..encode(event)? }))
     }
+
+    /// Adds a header to each message.
+    #[must_use]
+    pub fn header<V: Into<Vec<u8>>>(
+        self,
+        name: impl Into<String>,
+        value: impl Fn(&T) -> V + Send + Sync + 'static,
+    ) -> Self {
+        let (ToKafka { writer, encode }, name) = (self, name.into());
+        ToKafka::new(writer, move |event| {
+            let mut record = encode(event)?;
+            record.headers.push((name.clone(), Some(value(event).into())));
+            Ok(record)
+        })
+    }
 }
 
 impl<T: Serialize + 'static> ToKafka<T> {

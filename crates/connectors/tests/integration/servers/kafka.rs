@@ -274,3 +274,59 @@ fn tls_and_sasl_work_and_each_mistake_is_named_without_the_password() {
         }
     }
 }
+
+#[test]
+fn scram_logs_in_with_either_hash_and_refuses_a_wrong_password() {
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        let Some(topic) = Topic::new("scram", 1) else { return };
+        let cluster = |password: &str| {
+            Kafka::new(server("KEYSTEAD_TEST_KAFKA_TLS").unwrap())
+                .property("security.protocol", "SASL_SSL")
+                .property("ssl.ca.location", server("KEYSTEAD_TEST_KAFKA_CA").unwrap())
+                .property("sasl.mechanism", mechanism)
+                .property(
+                    "sasl.jaas.config",
+                    format!("a.ScramLoginModule required username=keystead password={password};"),
+                )
+        };
+        let sink = ToKafka::json(KafkaWriter::new(cluster("keystead-test-password"), &topic.name));
+        retried(|| sink.publish(&batch(&topic.name, 0), vec![(Timestamp(0), 5)]));
+        until(|| topic.read(KafkaTopics::new(cluster("keystead-test-password"), [&topic.name])) == [5]);
+        let error = KafkaTopics::new(cluster("hunter2"), [&topic.name]).check().unwrap_err();
+        assert!(error.kind() == ErrorKind::Fatal && error.cause().contains("invalid credentials"), "{error}");
+        assert!(!error.to_string().contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn headers_keep_their_order_repeats_and_missing_values_also_in_a_replay() {
+    let Some(topic) = Topic::new("headers", 1) else { return };
+    let mut record = KafkaRecord::new(None, None);
+    record.headers = vec![("é".to_owned(), None), ("a".to_owned(), Some(Vec::new()))];
+    let expected = [[record.headers.clone(), vec![("a".to_owned(), Some(vec![0xff]))]].concat()];
+    let sink = ToKafka::new(topic.writer(), move |_: &u8| Ok(record.clone())).header("a", |byte| [*byte]);
+    retried(|| sink.publish(&batch(&topic.name, 0), vec![(Timestamp(0), 0xff)]));
+    let source = FromKafka::new(topic.topics().with_headers(), |message| Ok(Some(message.headers.to_vec())));
+    let (mut reader, mut checkpoint) = (source.open(0, None).unwrap(), Vec::new());
+    let read = loop {
+        match next(&mut *reader).unwrap() {
+            Next::Event(headers) => break [headers],
+            _ => checkpoint = reader.checkpoint().unwrap(),
+        }
+    };
+    assert_eq!(read, expected);
+    assert_eq!(take(&mut *source.open(0, Some(&checkpoint)).unwrap(), 1).unwrap(), expected);
+}
+
+#[test]
+fn a_header_whose_name_is_not_utf8_does_not_stop_the_source() {
+    let Some(topic) = Topic::new("names", 1) else { return };
+    let mut record = KafkaRecord::new(None, None);
+    // SAFETY: the writer only hands the name's bytes to librdkafka, as a producer in C would.
+    record.headers = vec![(unsafe { String::from_utf8_unchecked(vec![0xff]) }, None), ("a".to_owned(), None)];
+    let writer = topic.writer();
+    retried(|| writer.publish(&batch(&topic.name, 0), std::slice::from_ref(&record)));
+    let source = FromKafka::new(topic.topics().with_headers(), |message| Ok(Some(message.headers.to_vec())));
+    let read = take(&mut *source.open(0, None).unwrap(), 1).unwrap();
+    assert_eq!(read, [["\u{fffd}", "a"].map(|name| (name.to_owned(), None))]);
+}

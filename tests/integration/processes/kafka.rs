@@ -1,5 +1,5 @@
-//! A SQL job from Kafka to Kafka and PostgreSQL gives every result once while peers die and join and the broker
-//! restarts. It needs `eval "$(.ci/servers start kafka postgres)"`, and stops that broker for a while.
+//! SQL jobs on Kafka give every result once while peers die and join, schemas change and the broker restarts.
+//! They need `eval "$(.ci/servers start kafka postgres registry)"`.
 #![allow(clippy::disallowed_methods)]
 
 use crate::common::process::{Peer, keystead, peers};
@@ -13,6 +13,9 @@ use std::time::{Duration, Instant, SystemTime};
 const KEYS: u64 = 40;
 /// Each round has one event per key, and a window of one second has this many rounds.
 const ROUNDS: u64 = 4;
+
+/// One test stops the broker for a while.
+static BROKER: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(180);
@@ -96,6 +99,7 @@ fn job(name: &str, servers: &str, url: &str) -> String {
 fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broker_restart() {
     let Some(servers) = require_server("KEYSTEAD_TEST_KAFKA") else { return };
     let Some(url) = require_server("KEYSTEAD_TEST_POSTGRES") else { return };
+    let _alone = BROKER.lock();
     let (kafka, name) =
         (Kafka::new(&servers), format!("faults_{}", SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros()));
     let (input, output) = (format!("{name}_in"), format!("{name}_out"));
@@ -177,4 +181,113 @@ fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broke
         stdout(command(&["sql", "-e", "SHOW CREATE TABLE stored"])),
     ];
     assert!(peers.iter().map(Peer::words).chain(listings).all(|text| !text.contains(password)));
+}
+
+/// Writes batches of 500 orders in Avro, and returns the lines that the job makes of them. From the third batch on,
+/// their schema has another field.
+#[cfg(feature = "schemas")]
+fn produce_avro(kafka: &Kafka, topic: &str, url: &str, number: u64) -> Vec<String> {
+    use keystead::connectors::schemas::{AvroCodec, SchemaRegistry};
+    use keystead_stream::Sink;
+
+    #[derive(serde::Serialize)]
+    #[serde(rename = "Order")]
+    struct Old {
+        id: i32,
+    }
+    #[derive(serde::Serialize)]
+    struct Order {
+        note: Option<String>,
+        id: i64,
+    }
+
+    let (is_new, ids) = (number >= 2, number as i32 * 500..(number as i32 + 1) * 500);
+    let fields = match is_new {
+        true => r#"{"name": "note", "type": ["null", "string"], "default": null}, {"name": "id", "type": "long"}"#,
+        false => r#"{"name": "id", "type": "int"}"#,
+    };
+    let codec = AvroCodec::new(&format!(r#"{{"type": "record", "name": "Order", "fields": [{fields}]}}"#)).unwrap();
+    let codec = codec.confluent(SchemaRegistry::new(url).unwrap(), format!("{topic}-value"));
+    let sink = keystead_connectors::kafka::ToKafka::new(KafkaWriter::new(kafka.clone(), topic), move |&id: &i32| {
+        let value = if is_new {
+            codec.encode(&Order { note: Some("new".into()), id: id.into() })
+        } else {
+            codec.encode(&Old { id })
+        };
+        Ok(KafkaRecord::new(Some(id.to_string().into()), Some(value?)))
+    });
+    let batch = BatchId { pipeline: topic.to_owned(), launch: 1, sink: "in".to_owned(), partition: 0, number };
+    until("the input is written", || match sink.publish(&batch, ids.clone().map(|id| (Timestamp(0), id)).collect()) {
+        Err(error) if error.kind() != ErrorKind::Unavailable => panic!("{error}"),
+        outcome => outcome.is_ok(),
+    });
+    ids.map(|id| format!("{id},{}", if is_new { "new" } else { "" })).collect()
+}
+
+#[cfg(feature = "schemas")]
+#[test]
+fn every_avro_row_arrives_once_through_a_schema_change_a_kill_a_join_and_a_savepoint() {
+    let Some(servers) = require_server("KEYSTEAD_TEST_KAFKA") else { return };
+    let Some(url) = require_server("KEYSTEAD_TEST_REGISTRY") else { return };
+    let (_alone, kafka) = (BROKER.lock(), Kafka::new(&servers));
+    let [input, middle, output] = ["in", "middle", "out"].map(|name| {
+        let topic = format!("avro_{name}_{}", SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros());
+        let creating = KafkaWriter::new(kafka.clone().property("allow.auto.create.topics", "true"), &topic);
+        until("the topic exists", || creating.check().is_ok());
+        topic
+    });
+    let [dir, savepoints] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let mut peers = peers(4, dir.path(), &["--partitions", "4"]);
+    let addresses: Vec<String> = peers.iter().take(3).map(|peer| peer.address.clone()).collect();
+    let command =
+        |arguments: &[&str]| stdout(keystead(&Vec::from_iter(addresses.iter().map(String::as_str)), arguments));
+    let ready = |peer: &Peer| until("a peer is ready", || peer.ask("/readyz").is_ok_and(|(status, _)| status == 200));
+    peers[..3].iter_mut().for_each(Peer::start);
+    peers[..3].iter().for_each(ready);
+
+    let table = |name: &str, format: &str| {
+        format!(
+            "CREATE TABLE {name} (id BIGINT, note STRING) WITH ('connector' = 'kafka', 'topic' = '{name}',
+                'properties.bootstrap.servers' = '{servers}', 'scan.parallelism' = '3', 'format' = {format});"
+        )
+    };
+    let avro = format!("'avro-confluent', 'avro-confluent.url' = '{url}'");
+    let job = format!(
+        "SET 'pipeline.name' = 'copy'; EXECUTE STATEMENT SET BEGIN
+        INSERT INTO {middle} SELECT * FROM {input}; INSERT INTO {output} SELECT * FROM {middle}; END;"
+    );
+    command(&[
+        "sql",
+        "-e",
+        &[table(&input, &avro), table(&middle, &avro), table(&output, "'csv'"), job.clone()].concat(),
+    ]);
+
+    let mut expected = Vec::new();
+    for number in 0..7 {
+        expected.extend(produce_avro(&kafka, &input, &url, number));
+        // Each of these meets a batch on its way.
+        match number {
+            2 => peers[2].kill(),
+            3 => {
+                peers[2..].iter_mut().for_each(Peer::start);
+                peers[2..].iter().for_each(ready);
+            }
+            4 => {
+                command(&["pipeline", "stop", "copy", "--savepoint", savepoints.path().to_str().unwrap()]);
+                continue;
+            }
+            5 => {
+                let path = savepoints.path().read_dir().unwrap().next().unwrap().unwrap().path();
+                command(&["sql", "-e", &format!("SET 'execution.state-recovery.path' = '{}'; {job}", path.display())]);
+            }
+            _ => {}
+        }
+        expected.sort();
+        let mut lines = Vec::new();
+        until(&format!("batch {number} has arrived"), || {
+            lines = committed(&kafka, &output);
+            expected.iter().all(|line| lines.binary_search(line).is_ok())
+        });
+        assert_eq!(lines.len(), expected.len(), "after batch {number}");
+    }
 }

@@ -9,7 +9,7 @@ use crate::data::{SqlType, Value, codec};
 use crate::tables::formats::columns::Columns;
 use crate::tables::formats::{Decoder, Field, Format, located, scalar};
 use crate::tables::sink::{Encode, End, Mode, Target};
-use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of, excerpt};
+use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of};
 use crate::tables::{Capabilities, Table, changelog, options};
 use keystead_connectors::kinesis::{
     Kinesis as Stream, KinesisMessage, KinesisReader, KinesisRecord, KinesisShards, KinesisStart, KinesisWriter,
@@ -191,23 +191,24 @@ impl Connector for Kinesis {
             KinesisRecord::check(key.as_deref(), out.len() - start)
         });
         let (writer, linger) = (writer(table)?, table.duration("sink.flush-buffer.timeout")?.unwrap_or_default());
-        let (label, publisher) = (writer.to_string(), Arc::new(Records(writer)));
+        let (label, publisher) = (writer.to_string(), Arc::new(Records(writer, format(table)?)));
         Ok(Target { label, mode: Mode::Changes, encode, end: End::Publish { publisher, linger } })
     }
 
     fn probe(&self, table: &Table, access: Access) -> Result<()> {
-        if access == Access::Read { shards(table)?.check() } else { writer(table)?.check() }
+        if access == Access::Read { shards(table)?.check() } else { writer(table)?.check() }?;
+        format(table)?.probe(table, access)
     }
 }
 
-struct Records(KinesisWriter);
+struct Records(KinesisWriter, Format);
 
 impl Publisher for Records {
     fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
         let record = |record: &Record<'_>| -> Result<KinesisRecord> {
             let mut bytes = record.payload;
             let key = if let Value::Text(key) = codec::take_value(&mut bytes)? { Some(key) } else { None };
-            Ok(KinesisRecord::new(key, bytes.to_vec()))
+            Ok(KinesisRecord::new(key, self.1.message(record.kind, bytes)?))
         };
         self.0.publish(id, &records.iter().map(record).collect::<Result<Vec<_>>>()?)
     }
@@ -244,8 +245,11 @@ impl BatchReader for Reader {
                     Ok(()) => self.records.resize(self.columns.rows(), self.used),
                     Err(error) if self.records.is_empty() => {
                         let error = located(error, &self.reader.location(self.used));
+                        if !error.is_about_one_event() {
+                            return Err(error);
+                        }
                         self.used += 1;
-                        return Ok(Next::Bad { error, text: excerpt(message.data) });
+                        return Ok(Next::Bad { error, text: self.decoder.excerpt(message.data) });
                     }
                     Err(_) => break,
                 }

@@ -23,7 +23,7 @@ pub(super) const OPTIONS: [&str; 5] = [
     "encode.ignore-null-fields",
 ];
 
-const IDENTITY_REMEDY: &str =
+pub(super) const IDENTITY_REMEDY: &str =
     "declare the table's PRIMARY KEY, or set REPLICA IDENTITY FULL on the captured table in PostgreSQL";
 
 /// How a table's events are read.

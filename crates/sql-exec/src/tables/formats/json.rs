@@ -276,7 +276,7 @@ impl Decoder {
                 .and_then(|()| rest(out))
                 .and_then(|()| out.end_row(Kind::Insert))
             {
-                Err(_) if self.style.lenient => out.truncate(rows),
+                Err(error) if self.style.lenient && error.is_about_one_event() => out.truncate(rows),
                 appended => appended?,
             }
         }

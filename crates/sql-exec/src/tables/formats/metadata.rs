@@ -3,7 +3,7 @@
 use super::binlog::{CANAL, MAXWELL};
 use super::columns::Columns;
 use super::debezium::parts;
-use super::{in_column, json};
+use super::{in_column, json, schemas};
 use crate::data::{SqlType, Value};
 use crate::tables::Table;
 use crate::tables::connectors::Metadata;
@@ -25,6 +25,17 @@ enum Form {
 /// A key, the path to its member, and what that holds.
 type Key = (&'static str, &'static [&'static str], Form);
 
+/// Events in Avro lack the first two.
+const DEBEZIUM: &[Key] = &[
+    ("value.schema", &["schema"], Form::Text),
+    ("value.source.properties", &["source"], Form::Properties),
+    ("value.ingestion-timestamp", &["ts_ms"], Form::Millis),
+    ("value.source.timestamp", &["source", "ts_ms"], Form::Millis),
+    ("value.source.database", &["source", "db"], Form::Text),
+    ("value.source.schema", &["source", "schema"], Form::Text),
+    ("value.source.table", &["source", "table"], Form::Text),
+];
+
 fn keys(table: &Table) -> impl Iterator<Item = Key> {
     let keys: &[Key] = match table.value_format() {
         CANAL => &[
@@ -41,15 +52,8 @@ fn keys(table: &Table) -> impl Iterator<Item = Key> {
             ("value.primary-key-columns", &["primary_key_columns"], Form::Names),
             ("value.ingestion-timestamp", &["ts"], Form::Seconds),
         ],
-        "debezium-json" => &[
-            ("value.schema", &["schema"], Form::Text),
-            ("value.ingestion-timestamp", &["ts_ms"], Form::Millis),
-            ("value.source.timestamp", &["source", "ts_ms"], Form::Millis),
-            ("value.source.database", &["source", "db"], Form::Text),
-            ("value.source.schema", &["source", "schema"], Form::Text),
-            ("value.source.table", &["source", "table"], Form::Text),
-            ("value.source.properties", &["source"], Form::Properties),
-        ],
+        "debezium-json" => DEBEZIUM,
+        schemas::DEBEZIUM => &DEBEZIUM[2..],
         _ => &[],
     };
     let skipped = if table.connector() == "kafka" { 0 } else { PREFIX.len() };
@@ -96,6 +100,11 @@ impl Declared {
             Some((table.columns[at].name.clone(), key))
         };
         Declared((0..table.columns.len()).filter_map(declared).collect())
+    }
+
+    /// Each column's name, and the path to its value in an event.
+    pub(super) fn paths(&self) -> impl Iterator<Item = (&str, &[&str])> {
+        self.0.iter().map(|(name, (_, path, _))| (name.as_str(), *path))
     }
 
     /// The values of those that are read, by their index in the batch, and the size of their text. `message` may wrap

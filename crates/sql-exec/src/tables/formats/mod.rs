@@ -1,4 +1,4 @@
-//! The formats of lines and messages: CSV, JSON, change events in JSON and raw values.
+//! The formats of lines and messages: CSV, JSON, change events in JSON, raw values, Avro and Protobuf.
 
 pub(super) mod binlog;
 pub(super) mod columns;
@@ -12,13 +12,18 @@ pub(super) mod msgpack;
 mod notations;
 mod raw;
 pub(super) mod scalar;
+pub(super) mod schemas;
 #[cfg(test)]
 mod tests;
 
 use super::Table;
+use super::connectors::Access;
 use super::options::{printable, suggestion};
 use super::sink::Encode;
+use super::source::excerpt;
 use crate::data::Column;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use columns::Columns;
 use keystead_stream::engine::Kind;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -55,6 +60,7 @@ enum Syntax {
     Json(json::Style),
     Debezium(json::Style, debezium::Envelope),
     Raw { little_endian: bool },
+    Schema(schemas::Schema),
 }
 
 impl Format {
@@ -67,20 +73,22 @@ impl Format {
             "debezium-json" => &debezium::OPTIONS,
             binlog::CANAL => &binlog::CANAL_OPTIONS,
             binlog::MAXWELL => binlog::MAXWELL_OPTIONS,
-            _ => &raw::OPTIONS,
+            "raw" => &raw::OPTIONS,
+            _ => &schemas::option_names(name),
         };
         Ok(options.iter().map(|option| format!("{prefix}{name}.{option}")).chain([format!("{prefix}format")]).collect())
     }
 
     fn name<'a>(table: &'a Table, prefix: &str) -> Result<&'a str> {
         let name = table.required(&format!("{prefix}format"))?;
-        if NAMES.contains(&name) {
+        if NAMES.contains(&name) || schemas::names(table).contains(&name) {
             return Ok(name);
         }
         let others = (table.connector() == "filesystem").then_some("parquet");
-        Err(table
-            .invalid(format!("the format '{}' is not supported", printable(name)))
-            .with_remedy(suggestion(name, NAMES.into_iter().chain(others))))
+        Err(table.invalid(format!("the format '{}' is not supported", printable(name))).with_remedy(suggestion(
+            name,
+            NAMES.into_iter().chain(others).chain(schemas::names(table).iter().copied()),
+        )))
     }
 
     /// The format in the option `<prefix>format`, for these fields.
@@ -96,14 +104,24 @@ impl Format {
                     (name != "debezium-json").then(|| binlog::Binlog::new(table, name, &prefix)).transpose()?;
                 Syntax::Debezium(json::Style::new(table, &prefix)?, debezium::Envelope::new(table, &prefix, binlog)?)
             }
-            _ => Syntax::Raw { little_endian: raw::check(table, &prefix, fields)? },
+            "raw" => Syntax::Raw { little_endian: raw::check(table, &prefix, fields)? },
+            _ => Syntax::Schema(schemas::Schema::new(table, name, &prefix, fields)?),
         };
         Ok(Format { syntax, lenient })
     }
 
     /// Whether it carries updates and deletes.
     pub(super) fn is_changelog(&self) -> bool {
-        matches!(self.syntax, Syntax::Debezium(..))
+        matches!(self.syntax, Syntax::Debezium(..)) || self.schema().is_some_and(schemas::Schema::is_changelog)
+    }
+
+    fn schema(&self) -> Option<&schemas::Schema> {
+        if let Syntax::Schema(schema) = &self.syntax { Some(schema) } else { None }
+    }
+
+    /// Checks its schema and its registry, where a writer's schema is then registered. Blocks.
+    pub(super) fn probe(&self, table: &Table, access: Access) -> Result<()> {
+        self.schema().map_or(Ok(()), |schema| schema.probe(access)).map_err(|error| schemas::in_table(table, error))
     }
 
     /// Whether a message is the value of one column.
@@ -119,26 +137,39 @@ impl Format {
                 Rows::Debezium(debezium::Decoder::new(envelope.clone(), *style, fields))
             }
             Syntax::Raw { little_endian } => Rows::Raw(fields.first().and_then(|field| field.slot), *little_endian),
+            Syntax::Schema(schema) => schema.decoder(fields),
         };
         Decoder { rows, lenient: self.lenient }
     }
 
-    /// Encodes a row, without a line break. The result must pass through [`Format::wrap`].
+    /// Encodes a row, without a line break. The result must pass through [`Format::message`].
     pub(super) fn encoder(&self, fields: Vec<Field>) -> Encode {
         match self.syntax.clone() {
             Syntax::Csv(dialect) => Box::new(move |row, out| csv_writer::write_row(out, row, &fields, &dialect)),
             Syntax::Json(style) | Syntax::Debezium(style, _) => json_writer::encoder(&fields, style),
             Syntax::Raw { little_endian } => Box::new(move |row, out| raw::write(out, row, &fields, little_endian)),
+            Syntax::Schema(schema) => schema.encoder(fields),
         }
     }
 
-    /// Appends the message for a change of an encoded row.
+    /// The message for a change of an encoded row. May block on a registry.
+    #[cfg_attr(not(any(feature = "kafka", feature = "kinesis")), allow(dead_code, reason = "only these have messages"))]
+    pub(super) fn message(&self, kind: Kind, row: &[u8]) -> Result<Vec<u8>> {
+        let mut message = Vec::new();
+        match self.schema() {
+            Some(schema) => schema.message(&mut message, kind, row)?,
+            None => self.wrap(&mut message, kind, row),
+        }
+        Ok(message)
+    }
+
+    /// Appends a change of an encoded row as text. Unless the format has a schema, that is its message.
     #[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "only Kafka takes changelogs"))]
     pub(super) fn wrap(&self, out: &mut Vec<u8>, kind: Kind, row: &[u8]) {
-        if let Syntax::Debezium(_, envelope) = &self.syntax {
-            envelope.wrap(out, kind, row)
-        } else {
-            out.extend_from_slice(row)
+        match &self.syntax {
+            Syntax::Debezium(_, envelope) => envelope.wrap(out, kind, row),
+            Syntax::Schema(schema) => schema.describe(out, row),
+            _ => out.extend_from_slice(row),
         }
     }
 
@@ -159,6 +190,8 @@ enum Rows {
     Json(json::Decoder),
     Debezium(debezium::Decoder),
     Raw(Option<usize>, bool),
+    Schema(schemas::Decoder),
+    Events(schemas::Events),
 }
 
 impl Decoder {
@@ -183,6 +216,8 @@ impl Decoder {
                 decoder.decode(message, out)
             }
             Rows::Raw(slot, little_endian) => slot.map_or(Ok(()), |slot| raw::read(message, out, slot, *little_endian)),
+            Rows::Schema(decoder) => decoder.fill(message, out),
+            Rows::Events(_) => Err(bad("a change event is not a single row")),
         }
     }
 
@@ -191,6 +226,31 @@ impl Decoder {
     pub(super) fn tombstone(&self, key: &[u8], out: &mut Columns, mut rest: impl FnMut(&mut Columns) -> Result<()>) {
         if let Rows::Debezium(events) = &self.rows {
             events.tombstone(key, out, &mut rest);
+        }
+    }
+
+    /// As [`Decoder::tombstone`], for keys that may need a registry. Its failure must not pass for a foreign key.
+    #[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "only Kafka has tombstones"))]
+    pub(super) fn try_tombstone(
+        &self,
+        key: &[u8],
+        out: &mut Columns,
+        mut rest: impl FnMut(&mut Columns) -> Result<()>,
+    ) -> Result<()> {
+        if let Rows::Events(events) = &self.rows {
+            return events.tombstone(key, out, &mut rest);
+        }
+        let mut failure = None;
+        self.tombstone(key, out, |out| rest(out).inspect_err(|error| failure = Some(error.clone())));
+        failure.filter(|error| !error.is_about_one_event()).map_or(Ok(()), Err)
+    }
+
+    /// The start of a message, for its dead letter: in base64 if the format is binary.
+    #[cfg_attr(not(any(feature = "kafka", feature = "kinesis")), allow(dead_code, reason = "only these have messages"))]
+    pub(super) fn excerpt(&self, message: &[u8]) -> String {
+        match self.rows {
+            Rows::Schema(_) | Rows::Events(_) => excerpt(STANDARD.encode(message).as_bytes()),
+            _ => excerpt(message),
         }
     }
 
@@ -205,12 +265,17 @@ impl Decoder {
         let rows = out.rows();
         let appended = match &self.rows {
             Rows::Debezium(events) => events.decode(message, out, &mut rest),
+            Rows::Events(events) => events.decode(message, out, &mut rest),
             Rows::Json(decoder) if decoder.is_array(message) => decoder.append_array(message, out, &mut rest),
             _ => self.fill(message, out).and_then(|()| rest(out)).and_then(|()| out.end_row(Kind::Insert)),
         };
         appended.or_else(|error| {
             out.truncate(rows);
-            if self.lenient && error.kind() != ErrorKind::TooLarge { Ok(()) } else { Err(error) }
+            if self.lenient && error.is_about_one_event() && error.kind() != ErrorKind::TooLarge {
+                Ok(())
+            } else {
+                Err(error)
+            }
         })
     }
 }

@@ -102,14 +102,15 @@ fn postgres_gets_the_changes_of_different_keys_in_order_and_its_refusals_are_dea
 }
 
 #[cfg(feature = "kafka")]
-mod kafka {
+pub(super) mod kafka {
     use super::super::{plan, result, start};
     use super::*;
     use keystead_connectors::kafka::{Kafka, KafkaWriter};
+    use keystead_stream::testing::Harness;
     use std::time::{Duration, Instant};
 
     /// The name of a new topic, and a function that defines a table of that name on it.
-    fn topic() -> Option<(String, impl Fn(&str, &str) -> String)> {
+    pub(crate) fn topic() -> Option<(String, impl Fn(&str, &str) -> String)> {
         let (servers, name) = (server("KEYSTEAD_TEST_KAFKA")?, unique("sql"));
         let creating = KafkaWriter::new(Kafka::new(&servers).property("allow.auto.create.topics", "true"), &name);
         assert!(
@@ -124,18 +125,23 @@ mod kafka {
         }))
     }
 
+    /// Runs a plan to the end of a topic.
+    pub(crate) fn run(plan: &crate::plan::Plan, topic: &str) -> keystead_stream::Result<Harness> {
+        let (mut harness, deadline) = (start(plan, Setup::batched())?, Instant::now() + Duration::from_secs(60));
+        let scan = format!("scan-{topic}");
+        while harness.watermark(&scan)? < keystead_stream::Timestamp::MAX {
+            harness.read(&scan, 100)?;
+            std::thread::sleep(Duration::from_millis(10));
+            assert!(Instant::now() < deadline, "the source does not end");
+        }
+        harness.run_to_end().map(|_| harness)
+    }
+
     /// Waits until a query gives these rows: a transaction becomes visible a moment after its commit.
-    fn expect(script: &str, topic: &str, expected: &[&str]) {
+    pub(crate) fn expect(script: &str, topic: &str, expected: &[&str]) {
         let (plan, deadline) = (plan(script).unwrap(), Instant::now() + Duration::from_secs(60));
         loop {
-            let mut harness = start(&plan, Setup::batched()).unwrap();
-            let scan = format!("scan-{topic}");
-            while harness.watermark(&scan).unwrap() < keystead_stream::Timestamp::MAX {
-                harness.read(&scan, 100).unwrap();
-                std::thread::sleep(Duration::from_millis(10));
-                assert!(Instant::now() < deadline, "the source does not end");
-            }
-            match result(&mut harness, &plan) {
+            match result(&mut run(&plan, topic).unwrap(), &plan) {
                 rows if rows == expected => return,
                 rows => assert!(Instant::now() + Duration::from_secs(45) < deadline, "{rows:?}"),
             }

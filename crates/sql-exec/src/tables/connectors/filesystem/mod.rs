@@ -1,5 +1,6 @@
-//! The connector `filesystem`: files in CSV, JSON or Parquet, read in name order and written exactly once.
+//! The connector `filesystem`: files in CSV, JSON, Parquet or Avro, read in name order and written exactly once.
 
+pub(in crate::tables) mod avro;
 mod commit;
 mod lookup;
 mod message;
@@ -17,7 +18,7 @@ pub use rolling::rolls_files;
 
 use super::{Access, Connector, Metadata, names};
 use crate::data::{Column, SqlType, Value};
-use crate::tables::formats::{Field, Format, in_column};
+use crate::tables::formats::{Field, Format, in_column, schemas};
 use crate::tables::lookup::Lookup;
 use crate::tables::options::printable;
 use crate::tables::sink::Target;
@@ -160,6 +161,9 @@ impl Connector for Filesystem {
         let scan = Arc::new(Scan { table: table.clone(), spec: Spec::new(table)?, read: read.to_vec() });
         let label = scan.spec.label(table);
         Ok(match scan.spec.format.clone() {
+            Some(_) if table.value_format() == schemas::AVRO => {
+                Source::new(label, 1, move |_, checkpoint| avro::Reader::open(&scan, checkpoint))
+            }
             Some(format) => Source::new(label, 1, move |_, checkpoint| text::Reader::open(&scan, &format, checkpoint)),
             None => Source::new(label, 1, move |_, checkpoint| parquet::Reader::open(&scan, checkpoint)),
         })
@@ -175,7 +179,9 @@ impl Connector for Filesystem {
 
     fn probe(&self, table: &Table, access: Access) -> Result<()> {
         if access == Access::Write {
-            return ToFiles::json(Spec::new(table)?.path).check();
+            let spec = Spec::new(table)?;
+            spec.format.iter().try_for_each(|format| format.probe(table, access))?;
+            return ToFiles::json(spec.path).check();
         }
         let mut reader = (self.source(table, &[])?.open)(0, None)?;
         while matches!(reader.next(Timestamp::MAX)?, Next::Commit) {}

@@ -54,7 +54,7 @@ impl Parts<'_> {
         }
         for (layout, mut names) in layouts {
             let [encoding, header, extension] = Vec::from_iter(layout.split('.'))[..] else { continue };
-            let suffix = if self.is_gzip && extension != "parquet" { ".gz" } else { "" };
+            let suffix = if self.is_gzip && !matches!(extension, "parquet" | "avro") { ".gz" } else { "" };
             // Each job that starts from a savepoint continues its open files with rows of its own.
             let name = format!("part-{:016}-{:016x}-{launch}-{encoding}.{extension}{suffix}", file[0], file[1]);
             let last = last.take_if(|_| layout == self.layout).map(|(_, content)| Ok(content));
@@ -66,6 +66,7 @@ impl Parts<'_> {
                 let contents = names.iter().filter_map(|name| folder.get(name).transpose()).chain(last);
                 let merged = match extension {
                     "parquet" => parquet::merge(contents, self.compression)?,
+                    "avro" => keystead_schemas::rows::merge_avro_files(contents)?,
                     _ => self.concatenate(contents, header.parse().unwrap_or(0))?,
                 };
                 if !merged.is_empty() {

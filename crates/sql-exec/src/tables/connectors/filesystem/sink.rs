@@ -2,15 +2,17 @@
 
 use super::message::{Action, Message};
 use super::parts::{self, Parts};
-use super::{Spec, parquet, rolling};
+use super::{Spec, avro, parquet, rolling};
 use crate::data::json::write_object;
 use crate::data::{Column, Row, codec};
 use crate::tables::Table;
-use crate::tables::formats::Field;
+use crate::tables::formats::{Field, schemas};
 use crate::tables::sink::{Encode, End, Mode, Target};
 use ::parquet::basic::Compression;
 use keystead_connectors::ToFiles;
 use keystead_connectors::store::Store;
+use keystead_schemas::AvroCompression;
+use keystead_schemas::rows::AvroRows;
 use keystead_stream::engine::{Publisher, Record, contain};
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
 use std::collections::BTreeMap;
@@ -25,6 +27,10 @@ pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
             return Err(table.invalid("Parquet has its own compression").with_remedy("set 'parquet.compression'"));
         }
         ("parquet", false) => "parquet",
+        (schemas::AVRO, true) => {
+            return Err(table.invalid("Avro has its own compression").with_remedy("set 'avro.codec'"));
+        }
+        (schemas::AVRO, false) => "avro",
         ("csv", false) => "csv",
         ("csv", true) => "csv.gz",
         ("raw", false) => "txt",
@@ -33,6 +39,11 @@ pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
         (_, true) => "jsonl.gz",
     };
     let (content, write_row): (Content, Encode) = match &spec.format {
+        Some(format) if extension == "avro" => {
+            let columns = Vec::from_iter(fields.iter().map(|field| field.column.clone()));
+            let rows = Box::new(schemas::avro(table, avro::PREFIX, columns.clone())?);
+            (Content::Avro(columns, rows, schemas::compression(table, avro::PREFIX)?), format.encoder(fields))
+        }
         Some(format) => (Content::Lines(format.header(&fields)), format.encoder(fields)),
         None => {
             let stored = spec.stored.clone();
@@ -53,7 +64,9 @@ pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
     });
     let (front, linger) = rolling::front(table)?;
     let columns = Vec::from_iter(spec.stored.iter().map(|at| &table.columns[*at]));
-    let dialect = Vec::from_iter(table.options.iter().filter(|(name, _)| name.starts_with("csv.")));
+    let dialect = Vec::from_iter(
+        table.options.iter().filter(|(name, _)| name.starts_with("csv.") || name.starts_with(avro::PREFIX)),
+    );
     let encoding = xxh3_64(&serde_json::to_vec(&(columns, dialect))?) as u32;
     let header_bytes = if let Content::Lines(header) = &content { header.len() } else { 0 };
     let publisher = Arc::new(Files {
@@ -72,6 +85,7 @@ enum Content {
     /// A line for each row, after this header.
     Lines(Vec<u8>),
     Parquet(Vec<Column>, Compression),
+    Avro(Vec<Column>, Box<AvroRows>, AvroCompression),
 }
 
 struct Files {
@@ -88,6 +102,10 @@ impl Content {
     fn of(&self, rows: &[&[u8]]) -> Result<Vec<u8>> {
         match self {
             Content::Lines(header) => Ok([&header[..], &rows.join(&b'\n'), b"\n"].concat()),
+            Content::Avro(columns, avro, compression) => {
+                let rows = rows.iter().map(|row| schemas::stored_row(row, columns));
+                avro.file(&rows.collect::<Result<Vec<_>>>()?, *compression)
+            }
             Content::Parquet(columns, compression) => {
                 let decode = |bytes: &&[u8]| {
                     let mut row = Row::new();
@@ -197,7 +215,7 @@ impl Publisher for Files {
         let Message { directories: path, body: encoded, .. } = Message::read(record.payload);
         let (mut text, mut row) = (path.to_vec(), Row::new());
         match &self.content {
-            Content::Parquet(columns, _) if codec::read_row(encoded, &mut row).is_ok() => {
+            Content::Parquet(columns, _) | Content::Avro(columns, ..) if codec::read_row(encoded, &mut row).is_ok() => {
                 write_object(&mut text, &row, columns)
             }
             _ => text.extend_from_slice(encoded),

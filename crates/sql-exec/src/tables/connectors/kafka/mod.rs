@@ -46,15 +46,19 @@ struct Part {
 
 impl Part {
     fn new(table: &Table, option_prefix: &str, columns: Vec<usize>, prefix: &str) -> Result<Part> {
-        let format = Format::new(table, option_prefix, &Field::list(table, columns.clone(), &[]))?;
+        let format = Format::new(table, option_prefix, &fields(table, &columns, prefix, &[]))?;
         Ok(Part { format, columns, prefix: prefix.to_owned() })
     }
 
     fn fields(&self, table: &Table, slots: &[usize]) -> Vec<Field> {
-        let mut fields = Field::list(table, self.columns.clone(), slots);
-        fields.iter_mut().for_each(|field| field.column.name.replace_range(..self.prefix.len(), ""));
-        fields
+        fields(table, &self.columns, &self.prefix, slots)
     }
+}
+
+fn fields(table: &Table, columns: &[usize], prefix: &str, slots: &[usize]) -> Vec<Field> {
+    let mut fields = Field::list(table, columns.iter().copied(), slots);
+    fields.iter_mut().for_each(|field| field.column.name.replace_range(..prefix.len(), ""));
+    fields
 }
 
 /// The options that reading and writing share.
@@ -169,6 +173,11 @@ impl Connector for Kafka {
 
     fn probe(&self, table: &Table, access: Access) -> Result<()> {
         let spec = Spec::new(table)?;
-        if access == Access::Read { source::topics(table, &spec)?.check() } else { sink::writer(table, &spec)?.check() }
+        if access == Access::Read {
+            source::topics(table, &spec)?.check()
+        } else {
+            sink::writer(table, &spec)?.check()
+        }?;
+        spec.key.iter().chain([&spec.value]).try_for_each(|part| part.format.probe(table, access))
     }
 }

@@ -76,32 +76,32 @@ pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
     table.number("sink.buffer-flush.max-rows", 0, u64::MAX)?;
     let (writer, linger) = (writer(table, spec)?, table.duration("sink.buffer-flush.interval")?.unwrap_or_default());
     let label = writer.to_string();
-    let publisher = Arc::new(Topic { writer, format: spec.value.format.clone(), is_upsert: spec.is_upsert });
+    let key = spec.key.as_ref().map(|key| key.format.clone());
+    let publisher = Arc::new(Topic { writer, key, format: spec.value.format.clone(), is_upsert: spec.is_upsert });
     let mode = if spec.is_upsert { Mode::Upserts(framed(table, spec.key.as_ref())) } else { Mode::Changes };
     Ok(Target { label, mode, encode, end: End::Publish { publisher, linger } })
 }
 
 struct Topic {
     writer: KafkaWriter,
+    key: Option<Format>,
     format: Format,
     is_upsert: bool,
 }
 
 impl Topic {
     fn messages(&self, records: &[Record<'_>]) -> Result<Vec<KafkaRecord>> {
-        records.iter().map(|record| self.message(record)).collect()
+        records.iter().map(|record| self.message(record, Format::message)).collect()
     }
 
-    fn message(&self, record: &Record<'_>) -> Result<KafkaRecord> {
+    fn message(&self, record: &Record<'_>, encode: fn(&Format, Kind, &[u8]) -> Result<Vec<u8>>) -> Result<KafkaRecord> {
         let mut bytes = record.payload;
         let (timestamp, headers) = (codec::take_value(&mut bytes)?, codec::take_value(&mut bytes)?);
         let (key, row) = (unframed(&mut bytes)?, unframed(&mut bytes)?);
-        let value = row.filter(|_| !self.is_upsert || record.kind != Kind::Delete).map(|row| {
-            let mut value = Vec::new();
-            self.format.wrap(&mut value, record.kind, row);
-            value
-        });
-        let mut message = KafkaRecord::new(key.map(<[u8]>::to_vec), value);
+        let row = row.filter(|_| !self.is_upsert || record.kind != Kind::Delete);
+        let key = key.map(|key| self.key.as_ref().map_or_else(|| Ok(key.to_vec()), |it| encode(it, record.kind, key)));
+        let value = row.map(|row| encode(&self.format, record.kind, row));
+        let mut message = KafkaRecord::new(key.transpose()?, value.transpose()?);
         message.timestamp = timestamp.event_time().map(|time| time.0);
         if let Value::List(entries) = headers {
             let header = |entry: &[Value]| match entry {
@@ -126,7 +126,12 @@ impl Publisher for Topic {
     }
 
     fn describe_refused(&self, record: &Record<'_>) -> String {
-        let KafkaRecord { key, value, timestamp, .. } = self.message(record).unwrap_or_default();
+        let as_text = |format: &Format, kind, row: &[u8]| {
+            let mut text = Vec::new();
+            format.wrap(&mut text, kind, row);
+            Ok(text)
+        };
+        let KafkaRecord { key, value, timestamp, .. } = self.message(record, as_text).unwrap_or_default();
         let [key, value] = [&key, &value].map(|part| part.as_deref().map(String::from_utf8_lossy));
         serde_json::json!({ "key": key, "timestamp": timestamp, "value": value }).to_string()
     }

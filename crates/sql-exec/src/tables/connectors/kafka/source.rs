@@ -4,7 +4,7 @@ use super::Spec;
 use crate::data::{SqlType, Value};
 use crate::tables::formats::columns::Columns;
 use crate::tables::formats::{Decoder, bad, located};
-use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of, excerpt};
+use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source, event_of};
 use crate::tables::{Table, changelog, options};
 use keystead_connectors::kafka::{KafkaMessage, KafkaOffset, KafkaReader, KafkaTopics};
 use keystead_stream::engine::Kind;
@@ -160,8 +160,7 @@ impl Rows {
                     decoder.as_mut().map_or(Ok(()), |decoder| decoder.fill(key, out))
                 };
                 // With a key format, only that reads the key.
-                self.value.tombstone(if has_key_format { b"{}" } else { key }, out, columns);
-                Ok(())
+                self.value.try_tombstone(if has_key_format { b"{}" } else { key }, out, columns)
             }
             (None, Some(decoder)) => {
                 set_metadata(out);
@@ -208,10 +207,13 @@ impl BatchReader for Reader {
                     Ok(()) => self.messages.resize(self.columns.rows(), self.used),
                     Err(error) if self.messages.is_empty() => {
                         let error = located(error, &self.reader.location(self.used));
+                        if !error.is_about_one_event() {
+                            return Err(error);
+                        }
                         self.used += 1;
                         return Ok(Next::Bad {
                             error,
-                            text: excerpt(message.value.or(message.key).unwrap_or_default()),
+                            text: self.rows.value.excerpt(message.value.or(message.key).unwrap_or_default()),
                         });
                     }
                     Err(_) => break,

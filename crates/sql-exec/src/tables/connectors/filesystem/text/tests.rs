@@ -34,7 +34,9 @@ fn rows_keep_their_order_through_quoted_line_breaks_bad_rows_and_checkpoints() {
         let options = options.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let columns = vec![Column::new("n", SqlType::BigInt), Column::new("s", SqlType::String)];
         let table = Table { options, ..values("t", columns, Vec::new()) };
-        let source = source(&Scan { table, read: vec![0, 1], projection: Vec::new(), watermark: None }).unwrap();
+        let source =
+            source(&Scan { table, read: vec![0, 1], projection: Vec::new(), watermark: None }, &Default::default())
+                .unwrap();
         let open = |checkpoint: Option<&[u8]>| {
             let mut reader = (source.open)(0, checkpoint).unwrap();
             reader.prepare_with(Arc::new(|batch| Some(Box::new(batch.rows.clone()))));

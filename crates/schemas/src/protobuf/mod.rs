@@ -1,0 +1,8 @@
+//! Protocol Buffers: `protox` compiles schemas, and `prost` and `prost-reflect` read messages.
+
+pub(crate) mod codec;
+pub(crate) mod schema;
+mod sources;
+
+/// Of the definitions in a schema.
+pub(crate) const MAX_NESTING: usize = 32;

@@ -1,0 +1,92 @@
+//! Reads a message as a row. `prost` checks lengths against the input, and allows 100 levels.
+
+use super::types::{Binding, Bound, EPOCH_DAYS, Form};
+use crate::avro::schema::{MICROS, NANOS};
+use crate::errors::in_column;
+use crate::protobuf::codec::damaged;
+use crate::rows::scalar::{self, Scalar, unreadable};
+use chrono::{Datelike, NaiveDate};
+use keystead_sql_expr::data::{Column, Row, SqlType, Value};
+use keystead_stream::Result;
+use prost_reflect::{DynamicMessage, Kind, Value as Proto};
+
+pub(super) fn row(binding: &Binding, columns: &[Column], bytes: &[u8], defaults: bool) -> Result<Row> {
+    fields(binding, columns, &DynamicMessage::decode(binding.message.clone(), bytes).map_err(damaged)?, defaults)
+}
+
+fn fields(binding: &Binding, columns: &[Column], message: &DynamicMessage, defaults: bool) -> Result<Row> {
+    let mut row = vec![Value::Null; columns.len()];
+    for Bound { column, field, key, form } in &binding.fields {
+        let Column { name, ty, .. } = &columns[*column];
+        // The empty date is not a date.
+        let has_default = !field.supports_presence() || (defaults && !matches!(form, Form::Date));
+        if *ty == SqlType::Null || !(has_default || message.has_field(field)) {
+            continue;
+        }
+        let read = match (&*message.get_field(field), ty, key) {
+            (Proto::List(items), SqlType::Array(element), _) => {
+                items.iter().map(|item| single(form, item, element, defaults)).collect::<Result<_>>().map(Value::List)
+            }
+            (Proto::Map(entries), SqlType::Map(keys, values), Some(key)) => entries
+                .iter()
+                .map(|(name, value)| {
+                    Ok((single(key, &name.clone().into(), keys, defaults)?, single(form, value, values, defaults)?))
+                })
+                .collect::<Result<_>>()
+                .and_then(|entries| scalar::map(entries, ty)),
+            (value, ..) => single(form, value, ty, defaults),
+        };
+        row[*column] = read.map_err(|error| in_column(error, name))?;
+    }
+    Ok(row)
+}
+
+fn single(form: &Form, value: &Proto, ty: &SqlType, defaults: bool) -> Result<Value> {
+    let invalid = || unreadable("a message with an invalid value", ty);
+    let scalar = match (value, form) {
+        (Proto::Bool(value), _) => Scalar::Bool(*value),
+        (Proto::EnumNumber(number), Form::Plain(Kind::Enum(names))) if *ty == SqlType::String => {
+            let unknown = || {
+                unreadable(&format!("the unknown enum value {number}"), ty)
+                    .with_remedy("update the schema, or declare the column as INT")
+            };
+            return Ok(Value::Text(names.get_value(*number).ok_or_else(unknown)?.name().to_owned()));
+        }
+        (Proto::I32(number) | Proto::EnumNumber(number), _) => Scalar::Int((*number).into()),
+        (Proto::I64(number), _) => Scalar::Int(*number),
+        (Proto::U32(number), _) => Scalar::Int((*number).into()),
+        (Proto::U64(number), _) => Scalar::Decimal((*number).into(), 0),
+        (Proto::F32(number), _) => Scalar::Float((*number).into()),
+        (Proto::F64(number), _) => Scalar::Float(*number),
+        (Proto::String(text), _) => Scalar::Text(text),
+        (Proto::Bytes(bytes), _) => Scalar::Bytes(bytes),
+        (Proto::Message(message), Form::Row(binding)) => {
+            return fields(binding, ty.fields(), message, defaults).map(Value::List);
+        }
+        (Proto::Message(message), Form::Wrapper(_)) => {
+            return single(form, &*message.get_field_by_number(1).ok_or_else(invalid)?, ty, defaults);
+        }
+        (Proto::Message(message), _) => well_known(form, message).ok_or_else(invalid)?,
+        _ => return Err(invalid()),
+    };
+    scalar.to_sql(ty)
+}
+
+fn well_known(form: &Form, message: &DynamicMessage) -> Option<Scalar<'static>> {
+    let field = |number| message.get_field_by_number(number);
+    let below = |number, limit: i64| Some(i64::from(field(number)?.as_i32()?)).filter(|it| (0..limit).contains(it));
+    Some(match form {
+        Form::Timestamp => {
+            Scalar::Timestamp(field(1)?.as_i64()?.checked_mul(MICROS)?.checked_add(below(2, NANOS)? / 1_000)?, MICROS)
+        }
+        Form::Time => {
+            Scalar::Time(((below(1, 24)? * 60 + below(2, 60)?) * 60 + below(3, 60)?) * NANOS + below(4, NANOS)?, NANOS)
+        }
+        Form::Date => {
+            let year = below(1, 10_000).filter(|year| *year > 0)?;
+            let date = NaiveDate::from_ymd_opt(year as i32, below(2, 13)? as u32, below(3, 32)? as u32)?;
+            Scalar::Date(i64::from(date.num_days_from_ce()) - EPOCH_DAYS)
+        }
+        _ => Scalar::decimal(field(1)?.as_bytes()?, field(3)?.as_i32()?).ok()?,
+    })
+}

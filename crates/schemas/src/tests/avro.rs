@@ -1,0 +1,178 @@
+//! Avro messages, as rows and as Rust values.
+
+use super::*;
+use crate::AvroCodec;
+use crate::rows::AvroRows;
+use serde_json::json;
+
+fn plain(schema: &str, columns: &[Column]) -> AvroRows {
+    AvroRows::new(columns.to_vec(), Some(schema), None).unwrap()
+}
+
+fn confluent(schema: Option<&str>) -> AvroRows {
+    AvroRows::new(Vec::new(), schema, Some((registry(recorded), None))).unwrap()
+}
+
+fn record(fields: serde_json::Value) -> String {
+    json!({"type": "record", "name": "shop.Order", "fields": fields}).to_string()
+}
+
+#[test]
+fn derived_columns_read_both_versions_and_write_the_same_bytes() {
+    let [old, new] = [0, 1].map(|at| message("avro", at));
+    let derived = plain(&schema_of(&new), &[]).columns().unwrap();
+    let expected = "2|1969-12-31 23:59:59.123000|é|-1.29|2024-02-29|08:15:00|PAID|[0.5]|{a=-1, b=2}|(Oslo, TRUE)|0.1";
+    assert_eq!(read(confluent(None), &derived, &new).unwrap(), expected);
+    assert_eq!(read(confluent(None), &derived[..3], &old).unwrap(), "1|1969-12-31 23:59:59.123000|NULL");
+    let earlier = plain(&schema_of(&old), &[]).columns().unwrap();
+    assert_eq!(read(confluent(None), &earlier, &new).unwrap(), "2|1969-12-31 23:59:59.123|NULL");
+
+    let format = Arc::new(plain(&schema_of(&new), &derived));
+    let reader = Arc::clone(&format).reader(derived);
+    assert_eq!(write(&*format, &reader(&new[5..]).unwrap()).unwrap(), new[5..]);
+    assert!(mutations(&new[5..]).all(|bytes| reader(&bytes).err().is_none_or(|it| it.kind() == ErrorKind::BadInput)));
+}
+
+#[test]
+fn a_given_schema_supplies_defaults_and_aliases() {
+    let schema = record(json!([
+        {"name": "label", "type": "string", "aliases": ["old"]},
+        {"name": "sizes", "type": {"type": "array", "items": ["null", "int"]}, "default": [5, null]},
+        {"name": "needed", "type": "int"},
+    ]));
+    let (derived, old) = (plain(&schema, &[]).columns().unwrap(), message("avro", 0));
+    assert_eq!(read(confluent(Some(&schema)), &derived[..2], &old).unwrap(), "x|[5, NULL]");
+    assert_fails(
+        read(confluent(Some(&schema)), &derived, &old),
+        ErrorKind::BadInput,
+        "lacks the field (column needed)",
+    );
+    let bytes = write(
+        &plain(&schema, &columns([("NEEDED", SqlType::Int), ("label", SqlType::String)])),
+        &[Value::Int(1), Value::Text("y".into())],
+    );
+    assert_eq!(read(plain(&schema, &[]), &derived, &bytes.unwrap()).unwrap(), "y|[5, NULL]|1");
+}
+
+#[test]
+fn debeziums_types_keep_their_units() {
+    let event = message("debezium", 0);
+    let after = &plain(&schema_of(&event), &[]).columns().unwrap()[1..2];
+    let expected = "(1, 1970-01-02, 00:00:01, 1970-01-01 00:00:02.000, 1970-01-01 00:00:03.000000, \
+        1970-01-01 00:00:04.000000, -1.500000000000000000)";
+    assert_eq!(read(confluent(None), after, &event).unwrap(), expected);
+}
+
+#[test]
+fn what_does_not_fit_is_an_error() {
+    for (name, ty, said) in [
+        ("id", SqlType::Timestamp(3), "the number 2 cannot be read as TIMESTAMP(3) (column id)"),
+        ("sold", SqlType::SmallInt, "the timestamp -877000"),
+        ("price", SqlType::Decimal(9, 1), "the decimal -1.29"),
+        ("price", SqlType::Decimal(2, 2), "the decimal -1.29"),
+        ("weight", SqlType::Float, "0.1 cannot"),
+        ("note", SqlType::Int, "the string"),
+        ("steps", SqlType::String, "an Avro array"),
+        ("place", SqlType::Row(columns([("near", SqlType::Int)])), "column place.near"),
+        ("other", SqlType::Int, "none of the declared fields"),
+    ] {
+        assert_fails(read(confluent(None), &columns([(name, ty)]), &message("avro", 1)), ErrorKind::BadInput, said);
+    }
+    for (schema, ty, value, kind) in [
+        (r#""int""#, SqlType::BigInt, Value::Int(1 << 31), ErrorKind::Failed),
+        (r#""int""#, SqlType::Int, Value::Null, ErrorKind::Failed),
+        (r#""long""#, SqlType::Timestamp(3), Value::Int(0), ErrorKind::Invalid),
+        (
+            r#"{"type":"long","logicalType":"timestamp-millis"}"#,
+            SqlType::Timestamp(6),
+            Value::Int(1),
+            ErrorKind::Failed,
+        ),
+        (r#"{"type":"enum","name":"e","symbols":["A"]}"#, SqlType::String, Value::Text("B".into()), ErrorKind::Failed),
+    ] {
+        assert_fails(write(&plain(schema, &columns([("a", ty)])), &[value]), kind, "the schema's");
+    }
+}
+
+#[test]
+fn decimals_agree_with_the_library_at_every_width() {
+    for schema in [r#""type":"bytes""#, r#""type":"fixed","name":"d","size":17"#] {
+        let schema = format!(r#"{{{schema},"logicalType":"decimal","precision":38}}"#);
+        let (column, parsed) =
+            (columns([("a", SqlType::Decimal(38, 0))]), apache_avro::Schema::parse_str(&schema).unwrap());
+        let (format, library) = (
+            plain(&schema, &column),
+            apache_avro::reader::datum::GenericDatumReader::builder(&parsed).build().unwrap(),
+        );
+        for digits in (0..126).flat_map(|bits| [1_i128 << bits, (1 << bits) - 1, -1 << bits, (-1 << bits) - 1]) {
+            let bytes = write(&format, &[Value::Decimal(digits)]).unwrap();
+            let expected = apache_avro::types::Value::Decimal(apache_avro::Decimal::new(digits.to_be_bytes()).unwrap());
+            assert_eq!(library.read_value(&mut &bytes[..]).unwrap(), expected);
+            assert_eq!(read(plain(&schema, &[]), &column, &bytes).unwrap(), digits.to_string());
+        }
+    }
+}
+
+#[test]
+fn the_schema_of_columns_gives_golden_bytes() {
+    let mut columns =
+        columns([("a", SqlType::Int), ("b", SqlType::Array(Box::new(SqlType::Timestamp(3)))), ("c", SqlType::Float)]);
+    columns[0].nullable = false;
+    let row = [Value::Int(-1), Value::List(vec![Value::Int(2_000), Value::Null]), Value::Float(-0.0)];
+    assert_eq!(
+        hex::encode(write(&AvroRows::new(columns, None, None).unwrap(), &row).unwrap()),
+        "010204020400000200000000"
+    );
+}
+
+#[test]
+fn lengths_nesting_and_expansion_are_bounded() {
+    let huge = b"\xfe\xff\xff\xff\xff\xff\xff\xff\x7f";
+    let doubling = (0..30).fold(json!({"type": "record", "name": "r0", "fields": []}), |inner, at| {
+        let fields = json!([{"name": "a", "type": inner}, {"name": "b", "type": format!("r{at}")}]);
+        json!({"type": "record", "name": format!("r{}", at + 1), "fields": fields})
+    });
+    for (ty, bytes, said) in [
+        (json!("string"), &huge[..], "ends early"),
+        (json!({"type": "array", "items": "null"}), huge, "too many values"),
+        (doubling, b"", "too many values"),
+        (json!(["null", "Order"]), &[2; 100_000], "levels"),
+        (json!("long"), &[0xff; 11], "64 bits"),
+        (json!("long"), &[0, 0], "left over"),
+    ] {
+        let schema = record(json!([{"name": "a", "type": ty}]));
+        assert_fails(read(plain(&schema, &[]), &columns([("a", SqlType::Null)]), bytes), ErrorKind::BadInput, said);
+        assert_fails(AvroCodec::new(&schema).unwrap().decode::<()>(bytes), ErrorKind::BadInput, said);
+    }
+    assert_fails(
+        plain(&record(json!([{"name": "a", "type": ["null", "Order"]}])), &[]).columns(),
+        ErrorKind::Invalid,
+        "recursive",
+    );
+    assert_fails(AvroCodec::new(&"[".repeat(100_000)), ErrorKind::Invalid, "recursion limit");
+}
+
+#[test]
+fn rust_values_follow_a_schema_change_but_not_to_another_unit() {
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Order {
+        id: i64,
+        old: Option<String>,
+    }
+    let decode = |field: &serde_json::Value, at| {
+        let codec = AvroCodec::new(&record(json!([{"name": "id", "type": "long"}, field]))).unwrap();
+        codec.confluent(registry(recorded), "s").decode::<Order>(&message("avro", at))
+    };
+    let old = json!({"name": "old", "type": ["null", "string"], "default": null});
+    assert_eq!(
+        [0, 1].map(|at| decode(&old, at).unwrap()),
+        [Order { id: 1, old: Some("x".into()) }, Order { id: 2, old: None }]
+    );
+    for (field, said) in [
+        (json!({"name": "sold", "type": {"type": "long", "logicalType": "timestamp-millis"}}), "another unit"),
+        (json!({"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9}}), "or scale"),
+        (json!({"name": "text", "aliases": ["note"], "type": "string", "default": ""}), "alias"),
+    ] {
+        assert_fails(decode(&field, 1), ErrorKind::BadInput, said);
+    }
+}

@@ -1,0 +1,135 @@
+//! Protobuf messages, as rows and as Rust values.
+
+use super::*;
+use crate::rows::{ProtobufOptions, ProtobufRows, ProtobufSource};
+use crate::{ProtobufCodec, ProtobufSchema};
+use prost::Message;
+
+fn orders() -> ProtobufSchema {
+    ProtobufSchema::open(format!("{DATA}/order.proto")).unwrap()
+}
+
+fn parse(text: &str) -> ProtobufSchema {
+    ProtobufSchema::parse(&format!("syntax = 'proto3'; package shop; {text}")).unwrap()
+}
+
+fn options(schema: &ProtobufSchema) -> ProtobufOptions {
+    ProtobufOptions {
+        source: Some(ProtobufSource::Given(schema.clone())),
+        message: Some("Order".into()),
+        ..Default::default()
+    }
+}
+
+fn plain(schema: &ProtobufSchema, columns: &[Column]) -> ProtobufRows {
+    ProtobufRows::new(columns.to_vec(), options(schema), None).unwrap()
+}
+
+fn confluent(options: ProtobufOptions) -> ProtobufRows {
+    ProtobufRows::new(Vec::new(), options, Some((registry(recorded), None))).unwrap()
+}
+
+#[test]
+fn derived_columns_read_messages_and_write_the_same_bytes() {
+    let set = protox::compile(["order.proto"], [DATA]).unwrap().encode_to_vec();
+    for (at, schema, expected) in [
+        (0, orders(), "-2||PAID|[-1, 0]|{a=0}|(Oslo)|1969-12-31 23:59:59.123000|0.0|18446744073709551615|7|NULL"),
+        (1, ProtobufSchema::from_descriptor_set(&set).unwrap(), "0|NULL|NEW|[]|{}|NULL|NULL|NULL|0|NULL|NULL"),
+    ] {
+        let (derived, message) = (plain(&schema, &[]).columns().unwrap(), message("protobuf", at));
+        assert_eq!(read(confluent(Default::default()), &derived, &message).unwrap(), expected);
+        let (format, body) = (Arc::new(plain(&schema, &derived)), &message[7..]);
+        let reader = Arc::clone(&format).reader(derived);
+        assert_eq!(write(&*format, &reader(body).unwrap()).unwrap(), body);
+        assert!(mutations(body).all(|bytes| reader(&bytes).err().is_none_or(|it| it.kind() == ErrorKind::BadInput)));
+    }
+}
+
+#[test]
+fn a_table_reads_other_versions_by_name_or_with_its_own_schema_by_number() {
+    let (wanted, full) = (columns([("number", SqlType::BigInt), ("state", SqlType::Int)]), message("protobuf", 0));
+    assert_eq!(read(confluent(Default::default()), &wanted, &full).unwrap(), "NULL|1");
+    let renamed = parse("message Order { int64 number = 1; optional State state = 3; } enum State { NEW = 0; }");
+    assert_eq!(read(confluent(options(&renamed)), &wanted, &full).unwrap(), "-2|1");
+    let defaults = ProtobufOptions { reads_defaults: true, ..options(&renamed) };
+    assert_eq!(read(confluent(defaults), &wanted, &message("protobuf", 1)).unwrap(), "0|0");
+    assert_fails(
+        read(confluent(options(&renamed)), &columns([("state", SqlType::String)]), &full),
+        ErrorKind::BadInput,
+        "unknown enum",
+    );
+    for (name, ty) in [("big", SqlType::BigInt), ("id", SqlType::Timestamp(3)), ("steps", SqlType::Int)] {
+        assert_fails(read(confluent(Default::default()), &columns([(name, ty)]), &full), ErrorKind::BadInput, name);
+    }
+    assert_fails(
+        read(confluent(Default::default()), &wanted, &[&message("avro", 0)[..5], &[0]].concat()),
+        ErrorKind::BadInput,
+        "not PROTOBUF",
+    );
+}
+
+#[test]
+fn a_row_that_would_lose_a_value_is_refused() {
+    let format = plain(
+        &orders(),
+        &columns([
+            ("card", SqlType::Int),
+            ("cash", SqlType::Boolean),
+            ("steps", SqlType::Array(Box::new(SqlType::Int))),
+        ]),
+    );
+    for (row, said) in [
+        ([Value::Int(1), Value::Bool(false), Value::Null], "oneof payment"),
+        ([Value::Int(-1), Value::Null, Value::Null], "fixed32"),
+        ([Value::Null, Value::Null, Value::List(vec![Value::Null])], "NULL does not fit"),
+    ] {
+        assert_fails(write(&format, &row), ErrorKind::Failed, said);
+    }
+}
+
+#[test]
+fn the_registrys_built_in_types_need_no_reference() {
+    let schema = parse(
+        "import 'confluent/meta.proto'; import 'confluent/type/decimal.proto'; import 'google/type/date.proto';
+        import 'google/type/timeofday.proto'; message Order { google.type.Date a = 1; google.type.TimeOfDay b = 2;
+        confluent.type.Decimal c = 3 [(confluent.field_meta) = { params: [{ key: 'scale', value: '2' }] }]; }",
+    );
+    let columns = columns([("a", SqlType::Date), ("b", SqlType::Time), ("c", SqlType::Decimal(4, 2))]);
+    let bytes = write(&plain(&schema, &columns), &[Value::Int(1), Value::Int(61_000_000), Value::Decimal(-1)]).unwrap();
+    assert_eq!(hex::encode(&bytes), "0a0708b20f100118021204100118011a070a01ff10041802");
+    assert_eq!(read(plain(&schema, &columns), &columns, &bytes).unwrap(), "1970-01-02|00:01:01|-0.01");
+}
+
+#[test]
+fn nesting_is_bounded_in_schemas_and_messages() {
+    for level in ["message A { /* } */", "message A { option a = '}'; // }\n"] {
+        assert_fails(ProtobufSchema::parse(&level.repeat(50_000)), ErrorKind::Invalid, "levels");
+    }
+    let (schema, id) = (parse("message Order { Order next = 1; int32 id = 2; }"), columns([("id", SqlType::Int)]));
+    let deep = (0..1_000).fold(Vec::new(), |inner: Vec<u8>, _| [inner.encode_to_vec(), vec![0x10, 1]].concat());
+    assert_fails(read(plain(&schema, &id), &id, &deep), ErrorKind::BadInput, "recursion limit");
+    assert_fails(plain(&schema, &[]).columns(), ErrorKind::Invalid, "recursive");
+}
+
+#[test]
+fn rust_values_name_their_type_and_register_its_imports() {
+    #[derive(PartialEq, Message)]
+    struct Order {
+        #[prost(int64, tag = "1")]
+        id: i64,
+    }
+    let registry = registry(|request| match request.target.as_str() {
+        "/subjects/common.proto" => http_response(200, &[], r#"{"id":8,"version":3}"#),
+        "/subjects/s/versions" if request.body.contains(r#""version":3"#) => http_response(200, &[], r#"{"id":9}"#),
+        _ => recorded(request),
+    });
+    let codec = |name| ProtobufCodec::confluent(&orders(), name, registry.clone(), "s").unwrap();
+    assert_eq!(codec("com.example.Shop$Order").decode::<Order>(&message("protobuf", 0)).unwrap().id, -2);
+    assert_fails(
+        codec("Refund").decode::<Order>(&message("protobuf", 0)),
+        ErrorKind::BadInput,
+        "not a \"shop.Refund\"",
+    );
+    let encoded = ["shop.Refund", "shop.Order"].map(|name| hex::encode(codec(name).encode(&Order { id: 1 }).unwrap()));
+    assert_eq!(encoded, ["0000000009000801", "000000000902020801"]);
+}

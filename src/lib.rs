@@ -27,7 +27,7 @@
 //! | run a peer in this process | [`Grid`], [`GridBuilder`], [`config`] |
 //! | read, write and watch maps | [`TypedMap`], [`Client`], [`client`] |
 //! | run code beside a key, or on all partitions | [`TaskContext`], [`compute`] |
-//! | process streams | [`stream`] |
+//! | process streams | [`stream`], [`connectors`] |
 //! | handle failures | [`Error`], [`error`](mod@error) |
 //!
 //! In the repository, `docs/EMBEDDING.md` is the guide to this API and `docs/ARCHITECTURE.md` describes the internals.
@@ -43,6 +43,7 @@ pub mod clock;
 mod compat;
 pub mod compute;
 pub mod config;
+pub mod connectors;
 pub mod error;
 pub mod grid;
 #[cfg(doctest)]

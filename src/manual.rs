@@ -49,6 +49,25 @@ struct Kafka;
 #[doc = include_str!("../docs/POSTGRES.md")]
 struct Postgres;
 
+#[cfg(feature = "cdc")]
+#[doc = include_str!("../docs/POSTGRES-CDC.md")]
+struct PostgresCdc;
+
+#[cfg(all(feature = "schemas", feature = "kafka"))]
+#[doc = include_str!("../docs/AVRO.md")]
+struct Avro;
+
+#[cfg(all(feature = "schemas", feature = "kafka"))]
+#[doc = include_str!("../docs/PROTOBUF.md")]
+struct Protobuf;
+
+#[cfg(feature = "http")]
+#[doc = include_str!("../docs/HTTP.md")]
+struct Http;
+
+#[doc = include_str!("../docs/SECRETS.md")]
+struct Secrets;
+
 #[cfg(feature = "elasticsearch")]
 #[doc = include_str!("../docs/ELASTICSEARCH.md")]
 struct Elasticsearch;

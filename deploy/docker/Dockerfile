@@ -1,6 +1,6 @@
 # From the root of the repository: docker build -f deploy/docker/Dockerfile -t keystead:0.1.2 .
 FROM rust:1.95-bookworm AS build
-# For example "kafka,fjall".
+# For example "kinesis,fjall".
 ARG FEATURES=""
 WORKDIR /src
 COPY . .

@@ -5,7 +5,8 @@ use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-fn runtime() -> Result<&'static Runtime> {
+/// The shared runtime.
+pub fn runtime() -> Result<&'static Runtime> {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);
@@ -19,7 +20,7 @@ fn runtime() -> Result<&'static Runtime> {
 }
 
 /// Waits for a request to `system`, such as "the store", and gives it up after the timeout.
-pub(crate) fn wait<T: Send + 'static>(
+pub fn wait<T: Send + 'static>(
     system: &str,
     timeout: Duration,
     request: impl Future<Output = T> + Send + 'static,
@@ -45,8 +46,7 @@ pub(crate) fn back_off(attempt: usize) {
 }
 
 /// An error with all its causes, on one line.
-#[cfg(any(feature = "elasticsearch", feature = "kinesis", feature = "hdfs"))]
-pub(crate) fn causes(error: &(dyn std::error::Error + 'static)) -> String {
+pub fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut texts: Vec<String> =
         std::iter::successors(Some(error), |it| it.source()).map(|it| it.to_string()).collect();
     texts.dedup();

@@ -41,3 +41,12 @@ pub mod text {
         pub use crate::csv::*;
     }
 }
+
+/// For the connectors that are crates of their own.
+#[doc(hidden)]
+pub mod connector_support {
+    pub use crate::blocking::{causes, runtime, wait};
+    pub use crate::postgres::connection::{failed as postgres_failed, refused as postgres_refused};
+    pub use crate::refused::find_refused;
+    pub use crate::values::{listed, printable, quoted};
+}

@@ -67,7 +67,12 @@ impl PipelineService for Runtime {
     async fn cancel(&self, name: &str) -> Result<PipelineInfo> {
         let cluster = &self.env.cluster;
         cluster.refresh().await?;
-        let row = find(&cluster.view(), name)?.row.clone();
+        let mut row = find(&cluster.view(), name)?.row.clone();
+        // First, so that a cancellation which is cut short can be repeated.
+        if let Err(error) = self.release_resources(&row).await {
+            tracing::warn!(pipeline = name, %error, "a cancelled pipeline may have left its replication slot");
+            row.error = Some(error);
+        }
         let remove =
             |view: &MetaView| match view.extensions.pipelines.get(name).filter(|each| each.row.launch == row.launch) {
                 Some(present) => pipelines::replace(present, None),

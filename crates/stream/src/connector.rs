@@ -19,6 +19,12 @@ pub trait Source: Send + Sync + 'static {
 
     /// Opens a split at its start, or at a [`SplitReader::checkpoint`]. May block.
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<Self::Event>>>;
+
+    /// What it keeps in another system for as long as its pipeline exists.
+    #[doc(hidden)]
+    fn external_resource(&self) -> Option<std::sync::Arc<dyn crate::engine::ExternalResource>> {
+        None
+    }
 }
 
 /// Reads one split.
@@ -37,6 +43,12 @@ pub trait SplitReader<T>: Send {
     /// Whether it may be asked again 2 ms after [`Next::Pending`], because that costs no request to another system.
     /// The pause then doubles up to the commit interval.
     fn is_cheap_to_poll(&self) -> bool {
+        false
+    }
+
+    /// Whether old events are still to come, so that silence does not make the split idle.
+    #[doc(hidden)]
+    fn is_backfilling(&self) -> bool {
         false
     }
 

@@ -1,11 +1,13 @@
 //! The definition of a pipeline, and its compilation to a [`Dataflow`].
 
 use crate::engine::savepoint::Schemas;
-use crate::engine::{Code, Dataflow, Edge, ErrorPolicy, Factory, Graph, Node, Role, Routing, StateSpec};
+use crate::engine::{
+    Code, Dataflow, Edge, ErrorPolicy, ExternalResource, Factory, Graph, Node, Role, Routing, StateSpec,
+};
 use crate::error::{Error, ErrorKind, Result, contain};
 use serde::de::DeserializeOwned;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +24,7 @@ struct Definition {
     /// The sources whose watermark never advances, and the nodes behind them.
     without_watermarks: BTreeSet<usize>,
     schemas: Schemas,
+    resources: BTreeMap<usize, Arc<dyn ExternalResource>>,
     refused: Option<Error>,
 }
 
@@ -69,6 +72,7 @@ impl Pipeline {
         definition.schemas.check()?;
         let mut dataflow = Dataflow::new(graph, code)?;
         dataflow.schemas = definition.schemas.clone();
+        dataflow.resources = definition.resources.clone();
         Ok(dataflow)
     }
 
@@ -84,6 +88,10 @@ impl Pipeline {
 
     pub(crate) fn with_schemas<T>(&self, work: impl FnOnce(&mut Schemas) -> T) -> T {
         work(&mut self.0.borrow_mut().schemas)
+    }
+
+    pub(crate) fn add_resource(&self, node: usize, resource: Arc<dyn ExternalResource>) {
+        self.0.borrow_mut().resources.insert(node, resource);
     }
 
     pub(crate) fn is(&self, other: &Pipeline) -> bool {

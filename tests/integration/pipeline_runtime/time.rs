@@ -55,3 +55,53 @@ async fn windows_on_the_clock_fire_without_further_events_and_after_their_leader
         assert_eq!(fired, (0..40).map(|key| (key, 1)).collect::<Vec<_>>(), "{sink}");
     }
 }
+
+/// Has one old event, after a number of polls that find nothing.
+struct Backfill(i8);
+
+impl Source for Backfill {
+    type Event = i64;
+
+    fn describe(&self) -> String {
+        "a slow snapshot".to_owned()
+    }
+
+    fn open(&self, _: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<i64>>> {
+        Ok(Box::new(Backfill(checkpoint.map_or(self.0, |bytes| bytes[0].cast_signed()))))
+    }
+}
+
+impl SplitReader<i64> for Backfill {
+    fn next(&mut self, _: Timestamp) -> Result<Next<i64>> {
+        self.0 = self.0.saturating_sub(1);
+        Ok(if self.0 == 0 { Next::Event(30) } else { Next::Pending })
+    }
+
+    fn checkpoint(&self) -> Result<Vec<u8>> {
+        Ok(vec![self.0.cast_unsigned()])
+    }
+
+    fn is_backfilling(&self) -> bool {
+        self.0 > 0
+    }
+}
+
+#[tokio::test]
+async fn a_source_is_not_idle_while_it_waits_for_old_events() {
+    let define = |p: &Pipeline, (): ()| {
+        let busy = p.push::<i64>("busy").event_time(|time| Timestamp(*time), Disorder::none());
+        let slow = p.source("slow", Backfill(40)).event_time(|time| Timestamp(*time), Disorder::none());
+        let both = busy.union(&slow.idle_after(Duration::from_millis(200))).key_by(|_| 1_u64);
+        both.window(Tumbling::of(SECOND)).aggregate("count", count()).sink("out", Subscription::new());
+    };
+    let peers = Peers::start(1, |builder| builder.pipeline("both", define)).await;
+    let running = peers.grid(0).launch("both", &()).await.expect("launches");
+    let mut busy = running.pusher("busy", "test");
+    for time in [10, 1_500] {
+        busy.send(&time).await.expect("takes");
+    }
+    busy.flush().await.expect("commits");
+    let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
+    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
+    assert_eq!((first.start, first.value), (Timestamp(0), 2));
+}

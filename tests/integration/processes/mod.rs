@@ -1,11 +1,15 @@
 //! The `keystead` binary as child processes: its commands, and peers that are killed, restarted or lost.
 
 mod cli;
+#[cfg(feature = "sql")]
+mod http_connector;
 #[cfg(all(feature = "kafka", feature = "sql"))]
 mod kafka;
 mod kill;
 mod manual;
 mod output;
+#[cfg(feature = "sql")]
+mod postgres_cdc;
 mod power_cut;
 mod recover;
 mod redis;
@@ -15,4 +19,6 @@ mod redis_waits;
 #[cfg(feature = "sql")]
 mod repartition;
 mod restart;
+#[cfg(feature = "sql")]
+mod secrets;
 mod transfer;

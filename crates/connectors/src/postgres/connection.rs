@@ -102,10 +102,17 @@ impl Postgres {
         file.try_for_each(|path| list.check_file(path.as_ref()))
     }
 
-    async fn connect(&self) -> Result<Client> {
+    /// What a connection needs, provided that the allowlist permits one.
+    #[doc(hidden)]
+    pub fn endpoint(&self) -> Result<(&Config, tokio_postgres_rustls::MakeRustlsConnect)> {
         self.check_allowed(Allowlist::installed())?;
-        let tls = tls::connector(self.verifies, self.authorities.as_deref())?;
-        let (client, connection) = self.config.connect(tls).await.map_err(failed)?;
+        Ok((&self.config, tls::connector(self.verifies, self.authorities.as_deref())?))
+    }
+
+    #[doc(hidden)]
+    pub async fn connect(&self) -> Result<Client> {
+        let (config, tls) = self.endpoint()?;
+        let (client, connection) = config.connect(tls).await.map_err(failed)?;
         runtime()?.spawn(connection);
         client.batch_execute(SETTINGS).await.map_err(failed)?;
         Ok(client)
@@ -183,7 +190,10 @@ impl Pool {
 /// Whether a value causes an error: a data exception, a constraint, a view's check option, a trigger's `RAISE`, or an
 /// index entry that is too large.
 pub(super) fn is_about_a_row(error: &tokio_postgres::Error) -> bool {
-    let code = error.code().map_or("", |code| code.code());
+    is_code_of_a_row(error.code().map_or("", |code| code.code()))
+}
+
+fn is_code_of_a_row(code: &str) -> bool {
     matches!(code.get(..2), Some("22" | "23" | "44")) || matches!(code, "P0001" | "54000")
 }
 
@@ -193,7 +203,7 @@ pub(super) fn row_failed(error: tokio_postgres::Error) -> Error {
 }
 
 /// Only errors that may go away by themselves are retried.
-pub(super) fn failed(error: tokio_postgres::Error) -> Error {
+pub fn failed(error: tokio_postgres::Error) -> Error {
     let Some(refusal) = error.as_db_error() else {
         let cause = format!("{error}{}", error.source().map(|source| format!(": {source}")).unwrap_or_default());
         let lasts =
@@ -204,20 +214,24 @@ pub(super) fn failed(error: tokio_postgres::Error) -> Error {
             false => Error::new(ErrorKind::Unavailable, cause),
         };
     };
-    let code = refusal.code().code();
+    refused(refusal.code().code(), refusal.message(), refusal.detail())
+}
+
+/// The error for a server's message with this SQLSTATE.
+pub fn refused(code: &str, message: &str, detail: Option<&str>) -> Error {
     let remedy = match code.get(..2).unwrap_or_default() {
         // Connections, read-only standbys, deadlocks, a full disk, locks, shutdowns and I/O.
         "08" | "25" | "40" | "53" | "57" | "58" => "",
-        _ if code == "55P03" => "",
+        _ if matches!(code, "55P03" | "55006") => "",
         "28" | "3D" => "check the database, the user and the password",
-        _ if is_about_a_row(&error) => {
+        _ if is_code_of_a_row(code) => {
             "correct the table and resume the pipeline, or launch it from a savepoint with the error policy dead-letter"
         }
         _ if code == "42P10" => "give the table a primary key or unique index on the key's columns",
         _ => "change the table or its permissions, and resume the pipeline",
     };
-    let detail = refusal.detail().map(|detail| format!(" ({detail})")).unwrap_or_default();
-    let cause = format!("PostgreSQL reports {code}: {}", printable(&format!("{}{detail}", refusal.message()), 400));
+    let detail = detail.map(|detail| format!(" ({detail})")).unwrap_or_default();
+    let cause = format!("PostgreSQL reports {code}: {}", printable(&format!("{message}{detail}"), 400));
     Error::new(if remedy.is_empty() { ErrorKind::Unavailable } else { ErrorKind::Fatal }, cause).with_remedy(remedy)
 }
 

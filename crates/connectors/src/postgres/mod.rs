@@ -4,7 +4,7 @@
 //! [`FromPostgres`] and [`ToPostgres`] are for pipelines. They build on [`PostgresTable`], which SQL uses too.
 
 mod changes;
-mod connection;
+pub(crate) mod connection;
 mod parameters;
 mod positions;
 mod scan;

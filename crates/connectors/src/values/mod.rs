@@ -116,7 +116,7 @@ impl serde::de::Error for Problem {
 }
 
 /// Text from a file for a message: shortened, and with control characters escaped.
-pub(crate) fn printable(text: &str, most: usize) -> String {
+pub fn printable(text: &str, most: usize) -> String {
     let mut shown = String::new();
     for (count, character) in text.chars().enumerate() {
         match character {
@@ -128,12 +128,13 @@ pub(crate) fn printable(text: &str, most: usize) -> String {
     shown
 }
 
-pub(crate) fn quoted(text: &str) -> String {
+/// A name for a message.
+pub fn quoted(text: &str) -> String {
     format!("\"{}\"", printable(text, 60))
 }
 
 /// Names for a message; the first 40 of them.
-pub(crate) fn listed<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> String {
+pub fn listed<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> String {
     let mut names = names.into_iter();
     let shown: Vec<String> = names.by_ref().take(40).map(|name| quoted(name.as_ref())).collect();
     match names.count() {

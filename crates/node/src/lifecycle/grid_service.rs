@@ -302,7 +302,7 @@ impl GridService for Node {
     }
 
     async fn doctor(&self) -> Checkup {
-        let mut checkup = self.doctor.examine(self.ready().err()).await;
+        let mut checkup = self.doctor.examine(self.ready().err(), self.pipelines.resource_warnings().await).await;
         if self.access.can_be_bypassed() {
             checkup.findings.push(self.users_without_tls());
             checkup.findings.sort_by_key(|finding| finding.severity);

@@ -113,6 +113,9 @@ impl<'a> Split<'a> {
             let before = (reading.progress.events_in, reading.progress.watermark);
             self.follow_others_if_idle(&mut reading.out, quiet_for);
             let (reading, batch) = instance.pipeline.pool.io(move || reading.read_batch()).await?;
+            if reading.reader.as_ref().is_some_and(|reader| reader.is_backfilling()) {
+                last_event = Instant::now();
+            }
             let after = self.reading.insert(reading).progress.clone();
             let (sections, read) = match batch {
                 Ok(batch) => batch,
@@ -121,6 +124,9 @@ impl<'a> Split<'a> {
                         instance.endpoint.set_error(self.node, self.split, Some(cut(&error.to_string())));
                         self.settle(|split| split.in_flight.is_empty()).await?;
                         self.commit().await?;
+                    } else if error.kind() == ErrorKind::Fatal {
+                        // A deposed leader finds its input gone once its successor has released it.
+                        instance.endpoint.port.confirm().await?;
                     }
                     instance.retry_or_fail((self.node, self.split), &error, &mut backoff).await?;
                     continue;

@@ -6,6 +6,7 @@
 mod figures;
 mod flush;
 mod push;
+mod resources;
 mod savepoint;
 mod split;
 mod state;
@@ -86,6 +87,10 @@ enum Request {
         node: usize,
         from: u64,
     },
+    /// That of a source's first split, if the shard has it. Version 0.1.1 refuses it.
+    Checkpoint {
+        node: usize,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -113,6 +118,7 @@ enum Answer {
     Drained(keystead_stream::Timestamp),
     Split(split::SplitState),
     Awaited,
+    Checkpoint(Option<Bytes>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -312,6 +318,7 @@ impl Leader<'_> {
             Request::Read { node, from, is_final } if node < nodes => self.read(node, from, is_final, budget).await,
             Request::Acknowledge { node, next } if node < nodes => self.acknowledge(node, next).await,
             Request::Await { node, from } if node < nodes => self.await_output(node, from).await,
+            Request::Checkpoint { node } if node < nodes => self.checkpoint(node).await,
             _ => Err(unexpected()),
         }
     }

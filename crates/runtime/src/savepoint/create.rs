@@ -104,7 +104,7 @@ impl Runtime {
     }
 
     /// Pauses a pipeline, and returns its row.
-    async fn freeze(&self, row: &PipelineRow) -> Result<Versioned<PipelineRow>> {
+    pub(crate) async fn freeze(&self, row: &PipelineRow) -> Result<Versioned<PipelineRow>> {
         self.rewrite(row, None, |state| {
             Some(if state == PipelineState::Running { PipelineState::Paused } else { state })
         })

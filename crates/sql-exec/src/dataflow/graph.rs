@@ -1,5 +1,6 @@
 //! Lays out the nodes and edges of a plan's pipeline.
 
+use super::capture::{self, Database, Lane};
 use super::collect::RESULT;
 use super::contenders::Contenders;
 use super::follow;
@@ -15,7 +16,7 @@ use crate::functions::Functions;
 use crate::operators::{self, Built};
 use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan, Scan};
 use crate::tables;
-use crate::tables::managed;
+use crate::tables::{cdc, changelog, managed};
 use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
 use keystead_stream::{Error, ErrorKind, KeyFormat, Result};
 use std::collections::BTreeMap;
@@ -67,6 +68,11 @@ pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, L
         dataflow.set_json_keys(at, Arc::new(columns));
     }
     for (node, place) in &builder.layout.places {
+        if let Op::Scan(Scan { table, .. }) = &plan.nodes[*node].op
+            && changelog::is_direct(table)
+        {
+            dataflow.resources.insert(place.start, Arc::new(Database::new(table, functions)));
+        }
         // A scan whose time the query does not use has no watermark, and would block its group indefinitely.
         if let Op::Scan(Scan { table, watermark: Some(_), .. }) = &plan.nodes[*node].op {
             dataflow.alignments.extend(table.alignment()?.map(|alignment| (place.start, alignment)));
@@ -133,6 +139,8 @@ enum Place {
         table: Option<tables::Source>,
         stage: Option<usize>,
     },
+    /// The first of the scans that share the source of a database.
+    Capture(usize),
     Stage {
         at: usize,
         built: Built,
@@ -193,6 +201,10 @@ impl Builder<'_> {
                     from_stage[index] = false;
                     self.add_follower(scan)?
                 }
+                (Op::Scan(scan), _) if changelog::is_direct(&scan.table) => {
+                    self.add_capture(index, scan)?;
+                    continue;
+                }
                 (Op::Scan(_) | Op::Values(_), _) => {
                     from_stage[index] = !is_replayable[index];
                     self.add_source(&node.op, is_replayable[index])?
@@ -246,9 +258,30 @@ impl Builder<'_> {
         Ok(Place::Source { at, table: None, stage: None })
     }
 
+    /// Only `Normalize` stages read such a scan, so nothing volatile is behind it.
+    fn add_capture(&mut self, index: usize, scan: &Scan) -> Result<()> {
+        let scans = cdc::sharing(self.plan, &scan.table)?;
+        if scans[0].0 == index {
+            let (label, role) = capture::node(&scan.table, &scans)?;
+            let at = self.add(self.uid("capture", false), &label, role, Code::BuiltIn);
+            self.places.insert(index, Place::Capture(at));
+            self.layout.places.extend(scans.iter().map(|(index, _)| (*index, at..at + 1)));
+        }
+        Ok(())
+    }
+
+    fn capture_code(&mut self, at: usize, first: &Scan) -> Result<Code> {
+        let mut lanes = Vec::new();
+        for (index, scan) in cdc::sharing(self.plan, &first.table)? {
+            let steps = self.steps_behind(index, at, &[])?;
+            lanes.push(Lane::new(scan, self.program(scan, &self.plan.nodes[index].columns, steps)?)?);
+        }
+        Ok(capture::code(Database::new(&first.table, self.functions), lanes))
+    }
+
     fn add_source(&mut self, op: &Op, is_replayable: bool) -> Result<Place> {
         let (uid, table) = match op {
-            Op::Scan(scan) => (self.scan_uid(scan), Some(tables::source(scan)?)),
+            Op::Scan(scan) => (self.scan_uid(scan), Some(tables::source(scan, self.functions)?)),
             _ => (self.uid("values", false), None),
         };
         let (label, splits, idle_after_ms) = table
@@ -278,7 +311,7 @@ impl Builder<'_> {
     }
 
     fn add_insert(&mut self, index: usize, has_stage_before: bool) -> Result<Place> {
-        let tables::Sink { nodes, emit } = tables::sink(self.plan, index, has_stage_before)?;
+        let tables::Sink { nodes, emit } = tables::sink(self.plan, index, has_stage_before, self.functions)?;
         let mut first = None;
         for (routing, node, code) in nodes {
             let at = self.code.len();
@@ -346,6 +379,10 @@ impl Builder<'_> {
                     if let (Op::Group(group), Code::Operator { views, .. }) = (&node.op, &mut self.code[at]) {
                         views[0] = operators::group_view(group, self.plan, index, self.functions)?;
                     }
+                }
+                Some(Place::Capture(at)) => {
+                    let Op::Scan(scan) = &node.op else { continue };
+                    self.code[at] = self.capture_code(at, scan)?;
                 }
                 Some(Place::Sink(_)) | None => {}
             }

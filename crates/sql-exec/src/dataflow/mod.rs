@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod bench;
+mod capture;
 mod collect;
 mod contenders;
 mod follow;

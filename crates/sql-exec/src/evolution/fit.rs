@@ -9,7 +9,7 @@ use crate::expr::{Expr, RowEvaluator};
 use crate::operators::convert::{ColumnMap, Difference, conversion};
 use crate::operators::state::damaged;
 use crate::plan::{Join, JoinKind, Node, Op};
-use crate::tables::changelog::source_options;
+use crate::tables::changelog::{is_direct, marked_input, source_options};
 use keystead_stream::Result;
 use keystead_stream::engine::Role;
 use keystead_stream::engine::savepoint::{Origin, Rekey};
@@ -58,6 +58,11 @@ impl Comparison<'_> {
         let stores_rows = has_state && !matches!(node.op, Op::Group(_) | Op::WindowGroup(_));
         let is_changed = |input: usize| self.old.input(old, input).1.columns != self.new.input(new, input).1.columns;
         let (has_other_input, has_other_keys) = ((0..node.inputs.len()).any(is_changed), saved.keys != wanted.keys);
+        // Its stage is keyed by a hash of the columns that identify a row.
+        let is_hashed = marked_input(self.new.plan, node).is_some_and(|scan| is_direct(&scan.table));
+        if is_hashed && has_other_keys {
+            return Ok(Err("its primary key has another order".to_owned()));
+        }
         let calls = positions(&wanted.calls, &saved.calls);
         if let Some(added) = calls.iter().position(Option::is_none).filter(|_| self.new.input(new, 0).0.updating) {
             let added = self.terms.text(wanted.calls[added]);
@@ -102,6 +107,16 @@ impl Comparison<'_> {
             && had != splits
         {
             return Err(format!("the table had {had} splits and now has {splits}"));
+        }
+        // A replication slot can be neither copied nor merged.
+        let regroups = |(at, origin): (usize, &Option<Origin>)| {
+            origin.as_ref().is_some_and(|origin| (at == to.start) != (origin.node == from.start))
+        };
+        if matches!(&self.new.node(new).op, Op::Scan(scan) if is_direct(&scan.table))
+            && self.mapping.nodes.iter().enumerate().any(regroups)
+        {
+            let cause = format!("{} would share its source with other tables than before", self.describe_new(new));
+            self.report.errors.push((cause, "change an option in all tables of one database, or in none".to_owned()));
         }
         from.zip(to).for_each(|(from, to)| self.mapping.nodes[to] = Some(Origin::unchanged(from)));
         let (mut changed, what) = (BTreeSet::new(), self.describe_new(new));

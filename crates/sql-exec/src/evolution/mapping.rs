@@ -20,7 +20,8 @@ fn branches(job: &Job<'_>, edge: usize) -> Vec<(Id, usize)> {
 }
 
 /// Adds a timer to each key, which has it emitted on these ports.
-fn with_replay(convert: Option<Convert>, ports: &[u8], is_join: bool) -> Convert {
+fn with_replay(convert: Option<Convert>, ports: &[u8], op: &Op) -> Convert {
+    let (is_join, is_normalize) = (matches!(op, Op::Join(_)), matches!(op, Op::Normalize(_)));
     let timer = (!ports.is_empty()).then(|| SavedRow::postponed(&replay::tag(ports, &[])));
     Arc::new(move |row| {
         match row.postponed_tag() {
@@ -29,6 +30,7 @@ fn with_replay(convert: Option<Convert>, ports: &[u8], is_join: bool) -> Convert
                 return Err(undrained("an earlier change was not complete"));
             }
             Some(_) if is_join && timer.is_some() => return Err(undrained("a join was in the middle of a row")),
+            Some(_) if timer.is_some() && is_normalize => return Err(undrained("a TRUNCATE was not complete")),
             _ => {}
         }
         let timer = timer.as_ref().filter(|_| row.item == Item::State(0) && row.value.is_some());
@@ -64,7 +66,7 @@ impl Comparison<'_> {
             let outputs = (0..=u8::MAX).zip(self.new.graph.outputs(place.start));
             let ports: Vec<u8> =
                 outputs.filter(|(_, edge)| self.replays.contains(edge)).map(|(port, _)| port).collect();
-            origin.convert = Some(with_replay(origin.convert.take(), &ports, matches!(op, Op::Join(_))));
+            origin.convert = Some(with_replay(origin.convert.take(), &ports, op));
         }
         (self.report, Some(self.mapping))
     }

@@ -43,6 +43,7 @@ pub fn new_query_form(nodes: &[Node]) -> Option<&'static str> {
         Op::Watermark => Some("CURRENT_WATERMARK"),
         Op::Retime { .. } => Some("the right side's time after an interval join"),
         Op::LookupJoin(join) if join.table.connector() == "filesystem" => Some("lookups in files"),
+        Op::Scan(scan) if super::changelog::is_direct(&scan.table) => Some("change capture"),
         _ if has_multiset(node) => Some("the type MULTISET"),
         _ => None,
     })

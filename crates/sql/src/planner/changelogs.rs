@@ -13,7 +13,8 @@ enum Moved {
     ByUse(BTreeMap<Use, usize>),
 }
 
-pub(super) fn normalize(nodes: Vec<Node>) -> Vec<Node> {
+/// A database's log always needs it, and messages do if they `may_repeat`.
+pub(super) fn normalize(nodes: Vec<Node>, may_repeat: bool) -> Vec<Node> {
     let mut uses = vec![BTreeSet::new(); nodes.len()];
     for (at, node) in nodes.iter().enumerate().rev() {
         for (input, from) in node.inputs.iter().enumerate() {
@@ -32,7 +33,7 @@ pub(super) fn normalize(nodes: Vec<Node>) -> Vec<Node> {
         };
         let is_divided = node.inputs.iter().any(|from| matches!(moved[*from], Moved::ByUse(_)));
         let place = match &node.op {
-            Op::Scan(scan) if changelog::is_captured(&scan.table) && !is_only_copied(scan, &uses) => {
+            Op::Scan(scan) if changelog::is_direct(&scan.table) || may_repeat && needs_state(scan, &uses) => {
                 Moved::ByUse(scanned(&mut new, &node, scan, uses))
             }
             op if is_divided && Use::of(op, 0).is_none() => {
@@ -49,9 +50,9 @@ pub(super) fn normalize(nodes: Vec<Node>) -> Vec<Node> {
     new
 }
 
-/// Such events pass as they are, and need no state.
-fn is_only_copied(scan: &Scan, uses: &BTreeSet<Use>) -> bool {
-    scan.table.primary_key.is_empty() && uses.iter().eq([&Use::Copy])
+/// Events without a key that are only copied pass as they are.
+fn needs_state(scan: &Scan, uses: &BTreeSet<Use>) -> bool {
+    changelog::is_captured(&scan.table) && !(scan.table.primary_key.is_empty() && uses.iter().eq([&Use::Copy]))
 }
 
 fn push(nodes: &mut Vec<Node>, node: Node) -> usize {
@@ -79,10 +80,11 @@ fn scanned(nodes: &mut Vec<Node>, old: &Node, scan: &Scan, uses: BTreeSet<Use>) 
     let unique_key = Some(keys.clone()).filter(|keys| !keys.is_empty());
     let node =
         |op, inputs| Node { op, inputs, columns: columns.clone(), updating: true, unique_key: unique_key.clone() };
+    let is_direct = changelog::is_direct(&scan.table);
     let source = push(nodes, node(Op::Scan(scan), Vec::new()));
     let branch = |used| {
         let mut last = source;
-        if !keys.is_empty() || used != Use::Copy {
+        if is_direct || !keys.is_empty() || used != Use::Copy {
             last = push(nodes, node(Op::Normalize(keys.clone()), vec![last]));
         }
         if !is_identity {

@@ -69,8 +69,8 @@ impl Settings {
     pub(crate) fn follow(&mut self, saved: &Plan) {
         self.skips_arrays = upgrades::has_array_options(&saved.nodes).map_or(self.skips_arrays, |has| !has);
         self.writers.follow(saved);
-        let has_marks =
-            saved.nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if changelog::is_marked(&scan.table)));
+        let is_marked = |scan: &Scan| changelog::is_marked(&scan.table) && changelog::is_captured(&scan.table);
+        let has_marks = saved.nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if is_marked(scan)));
         for node in &saved.nodes {
             let mut chain = node.inputs.first().and_then(|input| self.frames.get(*input)).cloned().unwrap_or_default();
             match &node.op {
@@ -174,9 +174,7 @@ impl Settings {
                 scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));
             }
         }
-        if self.written.get(CDC_DUPLICATES).is_none_or(|is_on| is_on == "true") {
-            nodes = changelogs::normalize(nodes);
-        }
+        nodes = changelogs::normalize(nodes, self.written.get(CDC_DUPLICATES).is_none_or(|is_on| is_on == "true"));
         self.writers.assign(&mut nodes);
         Plan { format: upgrades::format(&nodes), nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
     }

@@ -59,6 +59,9 @@ pub struct Dataflow {
     /// By source: its group, and how far its watermark may be ahead of the group's.
     #[doc(hidden)]
     pub alignments: BTreeMap<usize, (String, std::time::Duration)>,
+    /// By source.
+    #[doc(hidden)]
+    pub resources: BTreeMap<usize, Arc<dyn super::ExternalResource>>,
 }
 
 impl Dataflow {
@@ -88,6 +91,7 @@ impl Dataflow {
             schemas: Schemas::default(),
             mapper: None,
             alignments: BTreeMap::new(),
+            resources: BTreeMap::new(),
         })
     }
 

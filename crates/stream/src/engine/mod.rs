@@ -17,6 +17,7 @@ mod operator;
 mod ordered;
 mod output;
 mod record;
+mod resource;
 pub mod rows;
 pub mod savepoint;
 mod shards;
@@ -44,6 +45,8 @@ pub use ordered::{OrderedScan, OrderedState};
 pub(crate) use output::partition_of;
 pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section, Seen, event_end, event_start};
 pub use record::{Cursor, Kind, Record, Scope};
+#[doc(hidden)]
+pub use resource::ExternalResource;
 #[doc(hidden)]
 pub use shards::{Keyless, Shards};
 pub use stage::{Stage, StepIo};

@@ -78,6 +78,12 @@ pub trait Reader: Send {
         false
     }
 
+    /// See `SplitReader::is_backfilling`.
+    #[doc(hidden)]
+    fn is_backfilling(&self) -> bool {
+        false
+    }
+
     /// How far a bounded split has been read.
     fn progress(&self) -> Option<Progress> {
         None

@@ -49,6 +49,9 @@ impl Pipeline {
     /// Adds a replayable source. `uid` is its stable name, under which its progress is stored.
     pub fn source<S: Source<Event: Data>>(&self, uid: &str, source: S) -> SourceStream<S::Event> {
         let (label, splits, source) = (source.describe(), source.splits(), Arc::new(source));
+        if let Some(resource) = source.external_resource() {
+            self.add_resource(self.node_count(), Arc::new(reader::TypedResource(resource)));
+        }
         self.add_source(uid, label, Role::Source { splits, idle_after_ms: None }, move |node, policy, tap, settings| {
             node.role = Role::Source { splits, idle_after_ms: settings.idle_after_ms };
             let keeps_input = policy == ErrorPolicy::DeadLetter;

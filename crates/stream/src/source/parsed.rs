@@ -32,6 +32,10 @@ impl<S: Source<Event: Serialize>, T: 'static> Source for Parsed<S, T> {
         self.source.splits()
     }
 
+    fn external_resource(&self) -> Option<Arc<dyn crate::engine::ExternalResource>> {
+        self.source.external_resource()
+    }
+
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         Ok(Box::new(ParsedSplit { split: self.source.open(split, checkpoint)?, parse: Arc::clone(&self.parse) }))
     }
@@ -43,6 +47,10 @@ struct ParsedSplit<Raw, T> {
 }
 
 impl<Raw: Serialize, T> SplitReader<T> for ParsedSplit<Raw, T> {
+    fn is_backfilling(&self) -> bool {
+        self.split.is_backfilling()
+    }
+
     fn is_cheap_to_poll(&self) -> bool {
         self.split.is_cheap_to_poll()
     }

@@ -7,7 +7,7 @@ use super::watermark::{SplitClock, Timing};
 use crate::chain::Chain;
 use crate::collector::{Collector, Data};
 use crate::connector::{LaneWatermarks, Next, Progress, Source, SplitReader};
-use crate::engine::{Code, Output, Read, Reader, varint};
+use crate::engine::{Code, ExternalResource, Output, Read, Reader, varint};
 use crate::error::{Error, ErrorKind, Result, contain};
 use crate::time::Timestamp;
 use std::sync::Arc;
@@ -33,6 +33,19 @@ fn split_checkpoint(checkpoint: &[u8]) -> Result<(&[u8], &[u8])> {
     parts.ok_or_else(|| Error::new(ErrorKind::Fatal, "a source's checkpoint is damaged or from a newer version"))
 }
 
+/// Gives a resource the split reader's part of the checkpoint.
+pub(super) struct TypedResource(pub(super) Arc<dyn ExternalResource>);
+
+impl ExternalResource for TypedResource {
+    fn release(&self, checkpoint: &[u8]) -> Result<()> {
+        self.0.release(split_checkpoint(checkpoint)?.1)
+    }
+
+    fn warning(&self, checkpoint: &[u8]) -> Result<Option<Error>> {
+        self.0.warning(split_checkpoint(checkpoint)?.1)
+    }
+}
+
 struct TypedReader<T> {
     split: Box<dyn SplitReader<T>>,
     clock: SplitClock<T>,
@@ -50,6 +63,10 @@ impl<T: Data> TypedReader<T> {
 }
 
 impl<T: Data> Reader for TypedReader<T> {
+    fn is_backfilling(&self) -> bool {
+        self.split.is_backfilling()
+    }
+
     fn is_cheap_to_poll(&self) -> bool {
         self.split.is_cheap_to_poll()
     }

@@ -170,7 +170,7 @@ impl Doctor {
 
     /// Collects the reports of all members and evaluates them. `not_ready` is the reason why this peer is not ready, if
     /// any.
-    pub async fn examine(&self, not_ready: Option<String>) -> Checkup {
+    pub async fn examine(&self, not_ready: Option<String>, source_warnings: Vec<(String, String, String)>) -> Checkup {
         let view = self.directory.view();
         // Include members that gossip considers dead: a response from one shows that gossip is the problem.
         let asked = view.members.keys().map(|node| async move { (*node, self.ask(*node).await) });
@@ -207,6 +207,7 @@ impl Doctor {
             paused_by: view.pause.as_ref().map(|pause| pause.row.by.clone()),
             failed_pipelines: failed_pipelines(&view),
             halted_followers: halted_followers(&view),
+            source_warnings,
             coarse_maps: coarse_maps(&view),
             partitioning: super::partitioning::without_progress(&view, &self.directory),
         };

@@ -164,6 +164,8 @@ pub struct GridObservations {
     pub failed_pipelines: Vec<(String, String)>,
     /// The pipelines that are not running, each with a map that it follows.
     pub halted_followers: Vec<(String, String)>,
+    /// What sources say about the systems that they read: the pipeline, the warning and its remedy.
+    pub source_warnings: Vec<(String, String, String)>,
     /// The maps whose limits are too small to be divided evenly, each with its real bounds.
     pub coarse_maps: Vec<(String, String)>,
     /// The partition count and its changes, without their progress.

@@ -3,6 +3,7 @@
 //! Debezium repeats events, and may give only the key of an old row. The planner marks such a scan and puts a
 //! `Normalize` directly behind it. The scans of earlier plans have no mark, and pass events on as they are.
 
+pub(super) mod direct;
 mod keyed;
 mod keyless;
 mod unavailable;
@@ -29,7 +30,12 @@ pub(super) const UNFIT: &str = "$unfit";
 
 /// Whether a table's messages are captured change events.
 pub fn is_captured(table: &Table) -> bool {
-    table.value_format() == "debezium-json" || is_binlog(table)
+    matches!(table.value_format(), "debezium-json" | "debezium-avro-confluent") || is_binlog(table)
+}
+
+/// Whether a table is captured from its database's log. Its scans are always marked.
+pub fn is_direct(table: &Table) -> bool {
+    table.connector() == "postgres-cdc"
 }
 
 /// Whether they are Canal's or Maxwell's.
@@ -53,8 +59,9 @@ pub fn warning(op: &Op) -> Option<String> {
 pub fn mark(scan: &mut Scan) {
     let Scan { table, read, .. } = scan;
     table.options.insert(MARK.to_owned(), "true".to_owned());
-    // Without a key, all columns identify a row.
-    let identifies = |at: &usize| table.primary_key.is_empty() || table.primary_key.contains(at);
+    // Without a key, all columns identify a row. A log gives each change once, so the columns in use are enough.
+    let is_direct = is_direct(table);
+    let identifies = |at: &usize| table.primary_key.is_empty() && !is_direct || table.primary_key.contains(at);
     let unread: Vec<usize> = (0..table.physical().len()).filter(|at| identifies(at) && !read.contains(at)).collect();
     let (has_key, has_unused) = (!table.primary_key.is_empty(), !unread.is_empty());
     if has_unused {
@@ -64,7 +71,8 @@ pub fn mark(scan: &mut Scan) {
     let tombstone = (table.connector() == "kafka" && has_key).then_some((TOMBSTONE, SqlType::Boolean));
     // The counts of a table without a key cannot be converted, so its columns must not depend on the query.
     let unfit = (has_unused || !has_key).then_some((UNFIT, SqlType::String));
-    for (name, ty) in tombstone.into_iter().chain(unfit) {
+    let marks = if is_direct { direct::MARKS.map(Some) } else { [tombstone, unfit] };
+    for (name, ty) in marks.into_iter().flatten() {
         read.push(table.columns.len());
         table.columns.push(Column::new(name, ty));
         table.metadata.push((name.to_owned(), true));
@@ -75,7 +83,7 @@ pub fn mark(scan: &mut Scan) {
 pub fn unmark(table: &mut Table) {
     table.options.remove(UNUSED);
     let is_marked = table.options.remove(MARK).is_some();
-    while is_marked && table.metadata.pop_if(|(key, _)| key == TOMBSTONE || key == UNFIT).is_some() {
+    while is_marked && table.metadata.pop_if(|(key, _)| key.starts_with('$')).is_some() {
         table.columns.pop();
     }
 }
@@ -193,8 +201,11 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
         used,
         key_suffices,
         has_whole_rows: is_binlog(&scan.table),
-        has_one_split: super::source(scan)?.splits == 1,
+        has_one_split: is_direct(&scan.table) || super::source(scan, &Default::default())?.splits == 1,
     };
+    if is_direct(&scan.table) {
+        return direct::build(scan, shape);
+    }
     let format = if keys.is_empty() { "sql-changelog-counts/1" } else { "sql-changelog/1" };
     let create = if keys.is_empty() { keyless::create } else { keyed::create };
     let create = Arc::new(move || create(shape.clone()));

@@ -1,16 +1,19 @@
 //! The connectors, and what each must provide.
 
 mod blackhole;
+pub(crate) mod cdc;
 mod datagen;
 #[cfg(feature = "elasticsearch")]
 mod elasticsearch;
 pub(super) mod filesystem;
+mod http;
 mod jdbc;
 #[cfg(feature = "kafka")]
 mod kafka;
 pub(super) mod keystead;
 #[cfg(feature = "kinesis")]
 mod kinesis;
+mod lookup_cache;
 mod print;
 #[cfg(any(test, feature = "test-util"))]
 pub(super) mod values;
@@ -38,6 +41,10 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     #[cfg(feature = "elasticsearch")]
     ("opensearch-2", &elasticsearch::Elasticsearch),
     ("filesystem", &filesystem::Filesystem),
+    ("http", &http::Http),
+    ("http-async-sink", &http::Http),
+    ("http-sink", &http::Http),
+    ("rest-lookup", &http::Http),
     ("jdbc", &jdbc::Jdbc),
     #[cfg(feature = "kafka")]
     ("kafka", &kafka::Kafka),
@@ -46,6 +53,7 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     ("keystead", &keystead::Keystead),
     #[cfg(feature = "kinesis")]
     ("kinesis", &kinesis::Kinesis),
+    ("postgres-cdc", &cdc::postgres::PostgresCdc),
     ("print", &print::Print),
     #[cfg(any(test, feature = "test-util"))]
     ("values", &values::Values),

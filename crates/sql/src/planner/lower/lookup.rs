@@ -126,8 +126,7 @@ impl Graph {
         let Some(scan) = scan_of(table).filter(|scan| tables::capabilities(&scan.table).is_ok_and(|can| can.lookup))
         else {
             let cause = "a join as of processing time needs a table that supports lookups on its right side";
-            let remedy =
-                "use the connector keystead, jdbc or filesystem (without change events), or join as of event time";
+            let remedy = "use the connector keystead, jdbc, http or filesystem (without change events), or join as of event time";
             return Err(refuse(cause, remedy).at("SYSTEM_TIME"));
         };
         let (table, width) = (&scan.table, left.roles.len());

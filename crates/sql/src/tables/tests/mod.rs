@@ -1,15 +1,18 @@
 //! Tests of the connectors, written in SQL and run in the pipeline harness.
 
 mod binlogs;
+mod cdc;
 mod changelogs;
 mod cloud;
 mod definitions;
 mod files;
+mod http;
 mod json;
 mod launches;
 mod lookups;
 mod maps;
 mod rolling;
+mod schemas;
 mod servers;
 mod upgrades;
 mod writers;

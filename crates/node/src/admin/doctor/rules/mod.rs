@@ -46,6 +46,7 @@ const RULES: &[Rule] = &[
     load::locked,
     pipelines::failed,
     pipelines::journal_grows,
+    pipelines::source_log,
     sizing::indexing,
     load::hot,
     sizing::changing,

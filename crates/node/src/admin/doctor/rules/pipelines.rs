@@ -28,3 +28,12 @@ pub fn journal_grows(observations: &GridObservations) -> Vec<Finding> {
     };
     observations.halted_followers.iter().map(finding).collect()
 }
+
+/// A database keeps much of its log for a pipeline, or has lost what the pipeline needs.
+pub fn source_log(observations: &GridObservations) -> Vec<Finding> {
+    let finding = |(name, what, remedy): &(String, String, String)| {
+        Finding::new(Severity::Warning, "source_log", format!("the pipeline {name}: {what}"), remedy.as_str())
+            .run(format!("keystead pipeline show {name}"))
+    };
+    observations.source_warnings.iter().map(finding).collect()
+}

@@ -1,0 +1,104 @@
+//! Inspects and releases what a pipeline's sources keep in other systems, such as replication slots.
+
+use super::{Answer, Leader, Probe, Request};
+use crate::errors::coded;
+use crate::runtime::Runtime;
+use crate::stored::ProgressRow;
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use keystead_base::clock::{self, Instant, ThreadKind, run_on};
+use keystead_base::error::{Code, Error, Result};
+use keystead_meta::pipelines::PipelineRow;
+use keystead_stream::engine::{ExternalResource, Role, contain};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Neither a cancellation nor `doctor` may depend on another system's being up.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Call<T> = fn(&dyn ExternalResource, &[u8]) -> keystead_stream::Result<T>;
+
+impl Runtime {
+    /// By node. A peer without the pipeline's code knows none.
+    fn resources(&self, row: &PipelineRow) -> BTreeMap<usize, Arc<dyn ExternalResource>> {
+        let has_source = row.graph.nodes.iter().any(|node| matches!(node.role, Role::Source { splits: 1, .. }));
+        let dataflow = has_source.then(|| self.dataflow_of(row).ok()).flatten();
+        dataflow.map(|dataflow| dataflow.resources).unwrap_or_default()
+    }
+
+    /// Pauses a pipeline that has resources, and releases them.
+    pub(crate) async fn release_resources(&self, row: &PipelineRow) -> Result<()> {
+        let resources = self.resources(row);
+        if resources.is_empty() {
+            return Ok(());
+        }
+        // A source commits a resource's name before it creates it, so behind the fence it begins no other.
+        let fence = Some(self.freeze(row).await?.revision);
+        let fenced = self.probe(row, Probe { fence, hold: false }, WARNING_TIMEOUT).await;
+        let release = |it| self.call_resource(row, it, |resource, at| resource.release(at), RELEASE_TIMEOUT);
+        join_all(resources.into_iter().map(release)).await.into_iter().collect::<Result<()>>()?;
+        fenced.map(drop)
+    }
+
+    /// For `doctor`: a pipeline's name, a warning and its remedy.
+    pub fn resource_warnings(&self) -> BoxFuture<'_, Vec<(String, String, String)>> {
+        Box::pin(async move {
+            let (view, mut calls) = (self.env.cluster.view(), Vec::new());
+            for pipeline in view.extensions.pipelines.all() {
+                let row = &pipeline.row;
+                calls.extend(self.resources(row).into_iter().map(|it| async move {
+                    let found = self.call_resource(row, it, |resource, at| resource.warning(at), WARNING_TIMEOUT).await;
+                    let (what, remedy) = match found {
+                        Ok(warning) => warning.map(|it| (it.cause().to_owned(), it.remedy().to_owned()))?,
+                        Err(error) => (
+                            format!("its source could not be checked: {}", error.brief()),
+                            "check that the database is up and that every peer reaches it".to_owned(),
+                        ),
+                    };
+                    Some((row.name.clone(), what, remedy))
+                }));
+            }
+            join_all(calls).await.into_iter().flatten().collect()
+        })
+    }
+
+    /// Gives the default for a source that has committed nothing.
+    async fn call_resource<T: Default + Send + 'static>(
+        &self,
+        row: &PipelineRow,
+        (node, resource): (usize, Arc<dyn ExternalResource>),
+        call: Call<T>,
+        timeout: Duration,
+    ) -> Result<T> {
+        let Some(checkpoint) = self.checkpoint_of(row, node, Instant::now() + timeout).await? else {
+            return Ok(T::default());
+        };
+        let called = run_on(&self.env.threads, ThreadKind::Bulk, move || contain(|| call(&*resource, &checkpoint)));
+        let late = |_| Error::new(Code::DeadlineExceeded, format!("no answer from {}", row.graph.nodes[node].label));
+        clock::timeout(timeout, called).await.map_err(late)??.map_err(|error| coded(&error))
+    }
+
+    async fn checkpoint_of(&self, row: &PipelineRow, node: usize, until: Instant) -> Result<Option<Bytes>> {
+        let mut outcome = Ok(None);
+        for answer in self.ask_all(row, Request::Checkpoint { node }, until).await.1 {
+            match answer {
+                Ok(Answer::Checkpoint(Some(checkpoint))) => return Ok(Some(checkpoint)),
+                Ok(_) => {}
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+}
+
+impl Leader<'_> {
+    pub(super) async fn checkpoint(&self, node: usize) -> Result<Answer> {
+        if !self.layout.senders(node, self.shard).contains(&0) {
+            return Ok(Answer::Checkpoint(None));
+        }
+        self.port.confirm().await?;
+        Ok(Answer::Checkpoint(ProgressRow::load(&self.port.rows, self.layout.progress(node), 0)?.checkpoint))
+    }
+}

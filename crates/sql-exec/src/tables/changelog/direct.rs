@@ -1,0 +1,248 @@
+//! The rows of a table that is captured from its database's log, which may truncate it.
+//!
+//! The stage's key is one of [`BUCKETS`], so that a truncation is one record for each. State 0 has the rows in the row
+//! codec, under the hash of their identity. Without a primary key, each is followed by its count. For a temporal
+//! join, state 1 has the time of each bucket's last truncation, as a signed varint.
+
+use super::{Shape, Use};
+use crate::data::{Row, SqlType, Value, codec};
+use crate::operators::state::{damaged, take_signed};
+use crate::operators::{Built, Change, Changes, Replay, RowOperator};
+use crate::plan::Scan;
+use crate::tables::formats::{bad, in_column};
+use crate::tables::normalize::Encoded;
+use keystead_stream::engine::{
+    Budget, Context, Kind, OrderedScan, OrderedState, Scope, StateCodec, StateId, Timer, varint,
+};
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+use std::sync::Arc;
+
+const BUCKETS: u16 = 1_024;
+/// The metadata that a scan gains: the row's bucket, and the indexes of the values that the log has left out, two
+/// bytes each. An empty list, unlike `NULL`, truncates the bucket.
+pub(super) const MARKS: [(&str, SqlType); 2] = [("$bucket", SqlType::Int), ("$missing", SqlType::Bytes)];
+/// Starts the tag of the timer that continues a truncation. The sub-key at which it does follows.
+const TRUNCATING: u8 = 1;
+
+/// The columns of a marked scan.
+#[derive(Clone)]
+pub(crate) struct Layout {
+    /// Those of the key, or all physical ones.
+    pub(crate) identity: Vec<usize>,
+    pub(crate) has_key: bool,
+    bucket: usize,
+    missing: usize,
+}
+
+impl Layout {
+    pub(crate) fn of(Scan { table, read, .. }: &Scan) -> Result<Layout> {
+        let [bucket, missing] = MARKS.map(|(key, _)| read.iter().position(|at| table.metadata_key(*at) == Some(key)));
+        let unmarked = || Error::new(ErrorKind::Invalid, "the plan does not normalize a captured table");
+        let ((bucket, missing), has_key) = (bucket.zip(missing).ok_or_else(unmarked)?, !table.primary_key.is_empty());
+        let identity = match has_key {
+            true => table.primary_key.iter().filter_map(|key| read.iter().position(|at| at == key)).collect(),
+            false => (0..read.len()).filter(|at| read[*at] < table.physical().len()).collect(),
+        };
+        Ok(Layout { identity, has_key, bucket, missing })
+    }
+
+    fn hash(&self, row: &[Value]) -> [u8; 16] {
+        let mut identity = Vec::new();
+        self.identity.iter().for_each(|at| codec::put_key(&mut identity, &row[*at]));
+        xxhash_rust::xxh3::xxh3_128(&identity).to_be_bytes()
+    }
+
+    /// Sets a row's marks.
+    pub(crate) fn complete(&self, row: &mut [Value], missing: &[usize]) {
+        let [.., high, low] = self.hash(row);
+        row[self.bucket] = Value::Int((u16::from_be_bytes([high, low]) % BUCKETS).into());
+        if !missing.is_empty() {
+            row[self.missing] = Value::Bytes(missing.iter().flat_map(|at| (*at as u16).to_be_bytes()).collect());
+        }
+    }
+
+    /// The deletes that empty the table.
+    pub(crate) fn truncation(&self) -> Vec<Row> {
+        let of_bucket = |bucket: u16| {
+            let mut row = vec![Value::Null; self.missing + 1];
+            (row[self.bucket], row[self.missing]) = (Value::Int(bucket.into()), Value::Bytes(Vec::new()));
+            row
+        };
+        (0..BUCKETS).map(of_bucket).collect()
+    }
+}
+
+pub(super) fn build(scan: &Scan, shape: Shape) -> Result<Built> {
+    let layout = Layout::of(scan)?;
+    let format = if layout.has_key { "sql-captured/1" } else { "sql-captured-counts/1" };
+    Ok(Built {
+        keys: vec![vec![layout.bucket]],
+        states: ["rows", "truncated"].map(|name| (name, format.to_owned())).into(),
+        create: Arc::new(move || {
+            let [rows, truncated] = [0, 1].map(|id| OrderedState::new(StateId(id)));
+            Box::new(Captured { shape: shape.clone(), layout: layout.clone(), rows, truncated })
+        }),
+    })
+}
+
+struct Captured {
+    shape: Shape,
+    layout: Layout,
+    rows: OrderedState,
+    truncated: OrderedState,
+}
+
+impl Captured {
+    fn decode(&self, bytes: &[u8]) -> Result<(Row, i64)> {
+        let mut row = Encoded::decode(bytes)?;
+        let count = if self.layout.has_key { Some(1) } else { row.pop().and_then(|count| count.as_int()) };
+        Ok((row, count.ok_or_else(damaged)?))
+    }
+
+    fn store(&mut self, cx: &Context<'_>, scope: Scope<'_>, sub: &[u8], row: &[Value], count: i64) {
+        if count == 0 {
+            return self.rows.delete(cx, scope, sub);
+        }
+        let mut bytes = Vec::new();
+        codec::put_row(&mut bytes, row);
+        if !self.layout.has_key {
+            codec::put_int(&mut bytes, count);
+        }
+        self.rows.put(cx, scope, sub, bytes);
+    }
+
+    fn time_of(&self, row: &[Value]) -> Timestamp {
+        self.shape.time.and_then(|at| row[at].event_time()).unwrap_or(Timestamp::MIN)
+    }
+
+    /// A delete before the version that it ends would have no effect.
+    fn retract(&self, row: Row, now: Timestamp, out: &mut Changes) {
+        let least = if self.shape.used == Use::Versions { now } else { Timestamp::MIN };
+        out.push(Kind::Delete, self.time_of(&row).max(least), row);
+    }
+
+    /// A version before the last truncation would count as deleted by it.
+    fn earliest_version(&self, cx: &Context<'_>, scope: Scope<'_>) -> Result<Timestamp> {
+        let stored = if self.shape.used == Use::Versions { self.truncated.get(cx, scope, &[])? } else { None };
+        stored.map_or(Ok(Timestamp::MIN), |bytes| take_signed(&mut &bytes[..]).map(Timestamp))
+    }
+
+    fn start_truncation(&mut self, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        if self.shape.used == Use::Versions {
+            let mut time = Vec::new();
+            varint::put_signed(&mut time, change.watermark.0);
+            self.truncated.put(cx, change.scope, &[], time);
+        }
+        self.truncate(change.scope, &[], cx, out)
+    }
+
+    /// Retracts a piece of a bucket. The rest follows before the stage's next record.
+    fn truncate(&mut self, scope: Scope<'_>, from: &[u8], cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        let (mut scan, mut budget) = (OrderedScan::new(&[], from), Budget::default());
+        let time = self.earliest_version(cx, scope)?;
+        while let Some((sub, bytes)) = scan.next(&self.rows, cx, scope)? {
+            let (row, mut count) = self.decode(&bytes)?;
+            while count > 0 && !budget.is_spent() {
+                budget.spend(bytes.len());
+                self.retract(row.clone(), time, out);
+                count -= 1;
+            }
+            self.store(cx, scope, &sub, &row, count);
+            if budget.is_spent() {
+                Budget::postpone(cx, scope, &[&[TRUNCATING], &sub[..]].concat());
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn fill(&self, row: &mut [Value], missing: &[u8], old: Option<&Row>) -> Result<()> {
+        for at in missing.as_chunks().0.iter().map(|at| usize::from(u16::from_be_bytes(*at))) {
+            let unknown = || {
+                let error = bad("the update leaves out an unchanged value, and the row's earlier version was refused");
+                in_column(error, &self.shape.columns[at].name).with_remedy("set the table's REPLICA IDENTITY to FULL")
+            };
+            row[at] = old.ok_or_else(unknown)?[at].clone();
+        }
+        Ok(())
+    }
+}
+
+impl RowOperator for Captured {
+    fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        self.shape.relay_watermark(change, cx);
+        let (scope, mut row) = (change.scope, change.row.to_vec());
+        let missing = match std::mem::take(&mut row[self.layout.missing]) {
+            Value::Bytes(missing) if missing.is_empty() => return self.start_truncation(change, cx, out),
+            Value::Bytes(missing) => missing,
+            _ => Vec::new(),
+        };
+        let (sub, time) = (self.layout.hash(&row), change.time.max(self.earliest_version(cx, scope)?));
+        match (change.kind, self.rows.get(cx, scope, &sub)?.map(|bytes| self.decode(&bytes)).transpose()?) {
+            (Kind::Delete, Some((old, count))) => {
+                self.store(cx, scope, &sub, &old, count - 1);
+                self.retract(old, time, out);
+            }
+            // Without a snapshot, a sink may have rows that this stage has never seen.
+            (Kind::Delete, None) if self.shape.passes_unknown() && (self.shape.key_suffices || missing.is_empty()) => {
+                out.push(Kind::Delete, time, row);
+            }
+            (Kind::Delete, None) => {}
+            (_, Some((equal, count))) if !self.layout.has_key => {
+                self.store(cx, scope, &sub, &equal, count + 1);
+                out.push(Kind::Insert, self.time_of(&equal), equal);
+            }
+            (_, Some((old, _))) => {
+                self.fill(&mut row, &missing, Some(&old))?;
+                if old != row {
+                    self.store(cx, scope, &sub, &row, 1);
+                    out.push(Kind::UpdateBefore, self.time_of(&old), old);
+                    out.push(Kind::UpdateAfter, time, row);
+                }
+            }
+            (_, None) => {
+                self.fill(&mut row, &missing, None)?;
+                self.store(cx, scope, &sub, &row, 1);
+                out.push(Kind::Insert, time, row);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_timer(&mut self, timer: &Timer, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
+        self.truncate(timer.scope(), timer.tag().strip_prefix(&[TRUNCATING]).ok_or_else(damaged)?, cx, out)
+    }
+
+    fn flush(&mut self, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
+        self.truncated.flush(cx)?;
+        self.rows.flush(cx)
+    }
+
+    fn cached_bytes(&self) -> usize {
+        0
+    }
+
+    fn as_replay(&mut self) -> Option<&mut dyn Replay> {
+        if self.layout.has_key { Some(self) } else { None }
+    }
+}
+
+impl Replay for Captured {
+    fn replay(
+        &mut self,
+        scope: Scope<'_>,
+        from: &[u8],
+        cx: &mut Context<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Vec<u8>>> {
+        let (mut scan, mut budget) = (OrderedScan::new(&[], from), Budget::default());
+        while let Some((sub, bytes)) = scan.next(&self.rows, cx, scope)? {
+            if budget.is_spent() {
+                return Ok(Some(sub.to_vec()));
+            }
+            budget.spend(bytes.len());
+            rows.push(Encoded::decode(&bytes)?);
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,157 @@
+//! Converts captured changes to the rows that a scan sends to its [`Normalize`](crate::tables::changelog::direct).
+
+use crate::data::{Column, Row, SqlType, Value};
+use crate::plan::Scan;
+use crate::tables::changelog::direct::Layout;
+use crate::tables::formats::{bad, in_column, json, located, scalar};
+use keystead_cdc::change::{Cell, Notation, Operation, RowChange};
+use keystead_cdc::text::{self, Element};
+use keystead_stream::engine::Output;
+use keystead_stream::{Result, Timestamp};
+
+#[derive(Clone)]
+enum Origin {
+    Cell(usize),
+    Constant(Value),
+    CommitTime,
+}
+
+#[derive(Clone)]
+pub(crate) struct Decoder {
+    pub(crate) location: String,
+    columns: Vec<(Column, Origin)>,
+    layout: Layout,
+    /// The columns that the event time is computed from, before missing values are filled in.
+    timing: Vec<usize>,
+}
+
+impl Decoder {
+    pub(crate) fn new(scan: &Scan) -> Result<Decoder> {
+        let (table, capture, mut cells) = (&scan.table, super::capture(&scan.table, &[])?, 0..);
+        let name = |name: &str| Origin::Constant(Value::Text(name.to_owned()));
+        let mut origin = |at: usize| match table.metadata_key(at) {
+            None => Origin::Cell(cells.next().unwrap_or_default()),
+            Some("database_name") => name(table.option("database-name").unwrap_or_default()),
+            Some("schema_name") => name(&capture.schema),
+            Some("table_name") => name(&capture.table),
+            Some(super::COMMIT_TIME) => Origin::CommitTime,
+            Some(_) => Origin::Constant(Value::Null),
+        };
+        let columns = scan.read.iter().map(|at| (table.columns[*at].clone(), origin(*at))).collect();
+        let timing = scan.watermark.iter().flat_map(|(time, _)| scan.projection[*time].columns()).collect();
+        Ok(Decoder { location: format!("table {}", capture.name()), columns, layout: Layout::of(scan)?, timing })
+    }
+
+    /// The rows to delete, and the one to add or replace. A row that does not fit follows the error policy.
+    pub(crate) fn decode(&self, change: &RowChange, out: &mut Output) -> Result<(Vec<Row>, Option<Row>)> {
+        let mut row = |cells: &[Cell], is_old| match self.row(change, cells, is_old) {
+            Ok(row) => Ok(Some(row)),
+            Err(error) => {
+                out.reject(located(error, &self.location), &text::json(&change.columns, cells)).map(|()| None)
+            }
+        };
+        let (old, new) = match &change.operation {
+            Operation::Truncate => return Ok((self.layout.truncation(), None)),
+            Operation::Insert(new) => (None, row(new, false)?),
+            Operation::Delete(old) => (row(old, true)?, None),
+            Operation::Update(old, new) if self.has_same_identity(old, new) => match self.layout.has_key {
+                true => match row(new, false)? {
+                    // A later update must not take its unchanged values from the outdated row.
+                    None => (self.row(change, old, true).ok(), None),
+                    new => (None, new),
+                },
+                false => (None, None),
+            },
+            Operation::Update(old, new) => (row(old, true)?, row(new, false)?),
+        };
+        Ok((Vec::from_iter(old), new))
+    }
+
+    fn has_same_identity(&self, old: &[Cell], new: &[Cell]) -> bool {
+        self.layout.identity.iter().all(|at| matches!(self.columns[*at].1, Origin::Cell(at) if old[at] == new[at]))
+    }
+
+    fn value(&self, at: usize, cell: &Cell, source: &keystead_cdc::change::Column) -> Result<Option<Value>> {
+        let (column, is_key) = (&self.columns[at].0, self.layout.has_key && self.layout.identity.contains(&at));
+        match cell {
+            Cell::Missing if self.timing.contains(&at) => {
+                let cause = "the update leaves out an unchanged value that the event time needs";
+                Err(bad(cause).with_remedy("set the table's REPLICA IDENTITY to FULL"))
+            }
+            Cell::Text(text) if is_key && loses_digits(text, &column.ty) => {
+                let cause = format!("the key has more digits than {}, so two rows could get the same", column.ty);
+                Err(bad(cause).with_remedy("declare the column with the precision that it has in the database"))
+            }
+            _ => value(cell, source, column),
+        }
+    }
+
+    fn row(&self, change: &RowChange, cells: &[Cell], is_old: bool) -> Result<Row> {
+        let (mut row, mut missing) = (Row::with_capacity(self.columns.len()), Vec::new());
+        for (at, (column, origin)) in self.columns.iter().enumerate() {
+            let value = match origin {
+                Origin::Constant(value) => Some(value.clone()),
+                Origin::CommitTime => Some(Value::timestamp(change.committed.unwrap_or(Timestamp(0)))),
+                Origin::Cell(cell) => match self.value(at, &cells[*cell], &change.columns[*cell]) {
+                    // A delete needs only its key.
+                    Err(_) if is_old && !self.layout.identity.contains(&at) => None,
+                    value => value.map_err(|error| in_column(error, &column.name))?,
+                },
+            };
+            missing.extend(value.is_none().then_some(at));
+            row.push(value.unwrap_or_default());
+        }
+        self.layout.complete(&mut row, &missing);
+        Ok(row)
+    }
+}
+
+fn loses_digits(text: &[u8], ty: &SqlType) -> bool {
+    let kept = match ty {
+        SqlType::Timestamp(digits) => usize::from(*digits),
+        SqlType::Decimal(_, scale) => *scale as usize,
+        SqlType::Date => return text.len() > "2024-01-31".len(),
+        _ => return false,
+    };
+    let fraction = text.iter().skip_while(|byte| **byte != b'.').skip(1).take_while(|byte| byte.is_ascii_digit());
+    fraction.skip(kept).any(|digit| *digit != b'0')
+}
+
+pub(in crate::tables::connectors) fn value(
+    cell: &Cell,
+    source: &keystead_cdc::change::Column,
+    column: &Column,
+) -> Result<Option<Value>> {
+    Ok(Some(match cell {
+        Cell::Missing => return Ok(None),
+        Cell::Null if column.nullable => Value::Null,
+        Cell::Null => return Err(bad("the value is NULL").with_remedy("declare the column without NOT NULL")),
+        Cell::Text(text) if !source.is_array => from_text(text, source.notation, &column.ty)?,
+        Cell::Text(text) if column.ty == SqlType::String => scalar::parse(text, &column.ty)?,
+        Cell::Text(text) => {
+            let array = text::array(text).ok_or_else(|| bad("the array cannot be read"))?;
+            from_element(&array, source.notation, &column.ty)?
+        }
+    }))
+}
+
+fn from_element(element: &Element, notation: Notation, ty: &SqlType) -> Result<Value> {
+    match (element, ty) {
+        (Element::Null, _) => Ok(Value::Null),
+        (Element::Text(text), _) => from_text(text, notation, ty),
+        (Element::Array(elements), SqlType::Array(ty)) => {
+            elements.iter().map(|it| from_element(it, notation, ty)).collect::<Result<_>>().map(Value::List)
+        }
+        _ => Err(bad(format!("an array is not a valid {ty}")).with_remedy("declare an ARRAY for each dimension")),
+    }
+}
+
+fn from_text(text: &[u8], notation: Notation, ty: &SqlType) -> Result<Value> {
+    match (notation, ty) {
+        (Notation::Boolean, _) => scalar::parse(if text == b"t" { b"true" } else { b"false" }, ty),
+        (Notation::Bytes, SqlType::Bytes) => Ok(Value::Bytes(hex::decode(text.get(2..).unwrap_or_default())?)),
+        (_, SqlType::Bytes) => Ok(Value::Bytes(text.to_vec())),
+        (Notation::Json, ty) if *ty != SqlType::String => json::read_json(text, ty),
+        _ => scalar::parse(text, ty),
+    }
+}

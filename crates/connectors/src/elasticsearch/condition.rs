@@ -9,6 +9,8 @@ use keystead_stream::{ErrorKind, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+const NOT_IMPLEMENTED: u16 = 501;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Condition {
     /// The document's last write is this one. Unlike a version, that stays false when a delete has been forgotten.
@@ -39,8 +41,8 @@ impl Condition {
         match serde_json::from_slice(&body) {
             Ok(Answer { docs }) if docs.len() == documents.len() => Ok(docs.iter().map(Condition::of).collect()),
             _ => match connection.refusal(status, &body) {
-                error if error.kind() == ErrorKind::Unavailable => Err(error),
-                // The user may be allowed only to write.
+                error if error.kind() == ErrorKind::Unavailable && status != NOT_IMPLEMENTED => Err(error),
+                // The user may be allowed only to write, and a gateway may know only bulk requests.
                 _ => Ok(vec![Condition::NEW; documents.len()]),
             },
         }

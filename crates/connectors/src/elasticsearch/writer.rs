@@ -7,8 +7,8 @@ use crate::values::quoted;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
 use keystead_util::{Backoff, fence};
 use serde::Deserialize;
-use serde_json::json;
-use std::collections::{BTreeMap, HashSet};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -128,6 +128,8 @@ struct Answer {
 
 #[derive(Deserialize)]
 struct Item {
+    #[serde(rename = "_id")]
+    id: Option<String>,
     status: u16,
     error: Option<Reason>,
 }
@@ -137,6 +139,8 @@ struct Reason {
     #[serde(rename = "type")]
     kind: String,
     reason: Option<String>,
+    index: Option<Value>,
+    shard: Option<Value>,
 }
 
 impl IndexWriter {
@@ -329,7 +333,7 @@ impl IndexWriter {
     fn send(&self, actions: &mut Vec<Action<'_>>, refused: &mut Refused) -> Result<()> {
         let (connection, mut lines) = (self.connection()?, Vec::new());
         actions.iter().for_each(|action| action.write(&mut lines));
-        let path = "_bulk?filter_path=items.*.status,items.*.error";
+        let path = "_bulk?filter_path=items.*._id,items.*.status,items.*.error";
         let (status, body) = connection.send(path, Body::JsonLines(lines.into()))?;
         if status == TOO_LARGE {
             if let [Action { at, index, id, .. }] = &actions[..] {
@@ -347,14 +351,19 @@ impl IndexWriter {
         if items.len() != actions.len() {
             return Err(connection.refusal(status, &body));
         }
-        let mut outcome = Ok(());
+        let (mut outcome, mut conflicts) = (Ok(()), HashMap::new());
         for (action, (verb, item)) in std::mem::take(actions).into_iter().zip(items) {
             if item.status < 300 || (item.status == 404 && verb == "delete") {
                 continue;
             }
-            let Reason { kind, reason } = item.error.unwrap_or_default();
+            let Reason { kind, reason, index, shard } = item.error.unwrap_or_default();
             if item.status == CONFLICT {
                 let condition = Some(Condition::after_conflict(&action.id, &reason.unwrap_or_default()));
+                // An ingest pipeline can give many actions one document, and each request would write only one.
+                let document = item.id.zip(index).zip(shard);
+                if let Some(earlier) = document.and_then(|document| conflicts.insert(document, action.at)) {
+                    actions.retain(|action| action.at != earlier);
+                }
                 actions.push(Action { condition, ..action });
                 continue;
             }

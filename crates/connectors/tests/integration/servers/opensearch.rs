@@ -247,3 +247,24 @@ fn a_late_request_does_not_undo_the_removal_of_a_refused_document() {
     send("POST", &format!("{url}/_bulk"), &late);
     assert_eq!(numbers(&url, &index), [1, 2, 3]);
 }
+
+#[test]
+fn a_gateway_needs_to_implement_only_bulk_requests() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let (index, cluster) = (unique("gateway"), proxy(&url, |request| request.target.contains("_mget").then_some(501)));
+    let writer = IndexWriter::new(cluster, &index).backoff(0, Duration::ZERO);
+    (0..2).for_each(|number| writer.publish(&batch("p", number), &[upsert("a", number)]).unwrap());
+    assert_eq!(numbers(&url, &index), [1]);
+}
+
+#[test]
+fn rows_to_which_an_ingest_pipeline_gives_one_id_do_not_take_a_request_each() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let (index, (seen, requests)) = (unique("ingest"), mpsc::channel());
+    send("PUT", &format!("{url}/_ingest/pipeline/one"), r#"{"processors":[{"set":{"field":"_id","value":"a"}}]}"#);
+    send("PUT", &format!("{url}/{index}"), r#"{"settings":{"default_pipeline":"one"}}"#);
+    let writer = IndexWriter::new(proxy(&url, move |_| seen.send(()).ok().and(None)), &index);
+    let changes = Vec::from_iter((1..=10).map(|n| DocumentChange::append(format!("{{\"n\":{n}}}").into())));
+    writer.publish(&batch("p", 0), &changes).unwrap();
+    assert_eq!((numbers(&url, &index), requests.try_iter().count()), (vec![10], 2));
+}

@@ -128,3 +128,9 @@ fn kafka_servers_and_files_are_checked() {
     assert!(Kafka::new("a").property("metadata.broker.list", "c").check_allowed(&list).is_err());
     assert!(Kafka::new("a").property("ssl.key.location", "/srv/key").check_allowed(&list).is_err());
 }
+
+#[test]
+fn a_mysql_server_can_be_listed_without_its_usual_port() {
+    let list = Allowlist::default().urls(["mysql://db/shop"]).unwrap();
+    assert_eq!(["mysql://db:3306/shop", "mysql://db:3307/shop"].map(|url| list.check_url(url).is_ok()), [true, false]);
+}

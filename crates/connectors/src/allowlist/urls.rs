@@ -5,8 +5,8 @@ use keystead_stream::{Error, ErrorKind, Result};
 use std::collections::BTreeMap;
 use std::fmt;
 
-const SCHEMES: [&str; 10] =
-    ["s3", "gs", "az", "webhdfs", "swebhdfs", "kafka", "kinesis", "postgresql", "http", "https"];
+const SCHEMES: [&str; 11] =
+    ["s3", "gs", "az", "webhdfs", "swebhdfs", "kafka", "kinesis", "mysql", "postgresql", "http", "https"];
 
 /// Credentials and tuning, without their `aws_`, `google_` or `azure_storage_` prefix.
 const HARMLESS: [&str; 14] = [

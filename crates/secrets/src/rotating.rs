@@ -98,7 +98,9 @@ fn retried(error: &Error) -> Error {
 pub fn hide(error: &Error, values: &[String]) -> Error {
     // Of "Bearer TOKEN" and "user:password" it may quote the last part alone.
     let ends = values.iter().filter_map(|value| Some(value.split_once([' ', ':'])?.1));
-    let mut parts = Vec::from_iter(values.iter().map(String::as_str).chain(ends));
+    // Of a webhook's URL it may quote the path.
+    let paths = values.iter().filter_map(|value| value.split_once("://")?.1.split_once('/')?.1.split('?').next());
+    let mut parts = Vec::from_iter(values.iter().map(String::as_str).chain(ends).chain(paths));
     parts.retain(|part| part.len() >= MIN_HIDDEN_BYTES);
     parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
     let clean = |text: &str| parts.iter().fold(text.to_owned(), |text, part| text.replace(part, "******"));

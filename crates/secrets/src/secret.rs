@@ -47,7 +47,8 @@ enum Place {
 }
 
 impl Secret {
-    /// The text of a file on each peer, without its last line break. [`Allowlist::secrets`] must allow it.
+    /// The text of a file on each peer, without a byte order mark and its last line break. [`Allowlist::secrets`] must
+    /// allow it.
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Secret(Place::File(path.into()))
     }
@@ -66,8 +67,16 @@ impl Secret {
         let (bytes, place, remedy) = match &self.0 {
             Place::Named(name, secrets) => return (secrets.0)(name),
             Place::File(path) => {
-                list.check_secret_file(path)?;
-                (read_file(path), format!("file {path:?}"), "put the value into that file on every peer")
+                let target = path.canonicalize().ok();
+                let bytes = match list.check_secret_file(path) {
+                    Ok(()) => read_file(path),
+                    // The list refuses a link that it cannot follow, which happens while Kubernetes renews a volume.
+                    Err(_) if has_broken_link(path) || path.canonicalize().ok() != target => {
+                        Err(io::Error::other("a link in its path cannot be followed"))
+                    }
+                    Err(refusal) => return Err(refusal),
+                };
+                (bytes, format!("file {path:?}"), "put the value into that file on every peer")
             }
             Place::Variable(name) => {
                 list.check_secret_variable(name)?;
@@ -88,13 +97,18 @@ impl Secret {
     }
 }
 
+fn has_broken_link(path: &Path) -> bool {
+    path.ancestors().any(|part| part.is_symlink() && !part.exists())
+}
+
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     // Opening a pipe would block.
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
     let mut bytes = Vec::new();
-    // Enough to exceed the limit also without a line break.
-    fs::File::open(path)?.take(MAX_VALUE_BYTES as u64 + 3).read_to_end(&mut bytes)?;
-    Ok(bytes.strip_suffix(b"\r\n").or(bytes.strip_suffix(b"\n")).unwrap_or(&bytes).to_vec())
+    // Enough to exceed the limit also without a byte order mark and a line break.
+    fs::File::open(path)?.take(MAX_VALUE_BYTES as u64 + 6).read_to_end(&mut bytes)?;
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    Ok(bytes.strip_suffix(b"\r\n").or(bytes.strip_suffix(b"\n")).unwrap_or(bytes).to_vec())
 }

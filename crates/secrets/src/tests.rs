@@ -26,14 +26,33 @@ fn only_allowed_files_are_read() {
     for (content, value) in [
         (&b" a \n"[..], Some(" a ")),
         (b"a\n\n", Some("a\n")),
-        (format!("{longest}\r\n").as_bytes(), Some(&*longest)),
-        (format!("{longest}\r\nx").as_bytes(), None),
+        (b"\xef\xbb\xbfa\r\n", Some("a")),
+        (format!("\u{feff}{longest}\r\n").as_bytes(), Some(&*longest)),
+        (format!("\u{feff}{longest}\r\nx").as_bytes(), None),
         (b"\n", None),
         (b"\xff", None),
     ] {
         fs::write(path("in/a"), content).unwrap();
         assert_eq!(read("in/a"), value.map(str::to_owned).ok_or(ErrorKind::Unavailable));
     }
+}
+
+#[test]
+fn a_link_whose_target_is_being_replaced_is_waited_for() {
+    let root = tempfile::tempdir().unwrap();
+    let path = |name: &str| root.path().join(name);
+    // A volume of Kubernetes, as a reader sees it that has followed `..data` just before a change.
+    std::os::unix::fs::symlink("..data/key", path("key")).unwrap();
+    std::os::unix::fs::symlink("..1", path("..data")).unwrap();
+    let read = |(allowed, name)| {
+        let list = Allowlist::default().secrets(path(allowed).to_str()).unwrap();
+        Secret::file(path(name)).read_within(&list).map_err(|error| error.kind())
+    };
+    let setups = [("", "key"), ("key", "key"), ("", "..data/key")];
+    assert_eq!(setups.map(read), [const { Err(ErrorKind::Unavailable) }; 3]);
+    fs::create_dir(path("..1")).unwrap();
+    fs::write(path("..1/key"), "hush").unwrap();
+    assert_eq!(setups.map(|setup| read(setup).unwrap()), ["hush"; 3]);
 }
 
 #[test]
@@ -152,4 +171,11 @@ fn a_build_is_kept_until_its_secret_changes_and_then_replaced_without_an_error()
 fn a_token_is_hidden_also_without_its_scheme() {
     let error = Error::failed("bad token hush-1").at("hush");
     assert_eq!(hide(&error, &["hush".into(), "Bearer hush-1".into()]).to_string(), "bad token ****** (******)");
+}
+
+#[test]
+fn the_path_of_a_webhook_is_hidden_also_without_its_host() {
+    for url in ["https://h/to/hush", "https://h/to/hush?a=b"] {
+        assert_eq!(hide(&Error::failed("Cannot POST /to/hush"), &[url.into()]).cause(), "Cannot POST /******");
+    }
 }

@@ -2,12 +2,13 @@
 
 use super::connectors;
 use super::normalize::Encoded;
+use super::options::printable;
 use super::secrets::{self, Resolver};
 use crate::data::{Row, SqlType, Value};
-use crate::expr::RowEvaluator;
+use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::operators::{Built, Change, Changes, RowOperator};
-use crate::plan::{Op, Plan};
+use crate::plan::{self, Op, Plan};
 use keystead_stream::engine::{Cache, Context, Kind, StateId};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<
     let Op::LookupJoin(join) = &node.op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node is not a lookup join"));
     };
+    check_sent(join, plan.nodes[node.inputs[0]].columns.len())?;
     let outline = Resolver::placeholders(&join.table);
     let Lookup { key, mut find, compares_text } = connectors::find(&outline)?.lookup(&outline, &join.keys)?;
     if secrets::has_any(&join.table) {
@@ -54,6 +56,40 @@ pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<
         }),
     };
     Ok((built, key))
+}
+
+/// A column that is cast for its `=` is no key. A database then finds more rows, but a web service that expects the
+/// whole key is asked another question.
+fn check_sent(join: &plan::LookupJoin, input_width: usize) -> Result<()> {
+    let table = &join.table;
+    let sends_whole_key = matches!(table.connector(), "http" | "rest-lookup")
+        && match table.option("lookup-method").is_none_or(|method| method.eq_ignore_ascii_case("GET")) {
+            true => !table.required("url")?.contains("{{"),
+            false => table.option("http.request.body-template").is_none(),
+        };
+    let left_out = |cast: &Expr, value: &Expr| {
+        let [Expr::Column(column)] = arguments("cast", cast) else { return None };
+        let column = column.checked_sub(input_width).filter(|column| join.keys.iter().all(|key| key.1 != *column));
+        column.filter(|_| value.columns().iter().all(|read| *read < input_width))
+    };
+    for part in join.condition.iter().filter(|_| sends_whole_key).cloned().flat_map(Expr::conjuncts) {
+        let [a, b] = arguments("=", &part) else { continue };
+        if let Some(column) = left_out(a, b).or(left_out(b, a)) {
+            let name = printable(&table.columns[column].name);
+            let remedy = "CAST the value to the column's type, or name the columns to send as placeholders";
+            let cause = format!("the column '{name}' is compared with a value of another type, which cannot be sent");
+            return Err(table.invalid(cause).with_remedy(remedy));
+        }
+    }
+    Ok(())
+}
+
+/// Empty unless the expression is a call of that function.
+fn arguments<'a>(function: &str, expr: &'a Expr) -> &'a [Expr] {
+    match expr {
+        Expr::Call(name, arguments, _) if name == function => arguments,
+        _ => &[],
+    }
 }
 
 struct Spec {

@@ -76,6 +76,27 @@ fn a_response_need_not_repeat_the_key_and_is_cached() {
 }
 
 #[test]
+fn a_filter_does_not_invent_the_value_that_a_response_lacks() {
+    let (url, _) = server(|_| (200, r#"{"id":1}"#));
+    let script = |path| tables("1,a", &format!("{url}/{path}"), "'lookup.cache' = 'NONE'") + JOIN + " WHERE name = 'x'";
+    assert!(query(&script("")).unwrap_err().to_string().contains("does not repeat"));
+    assert_eq!(query(&script("?id={{id}}")).unwrap(), [""; 0]);
+    let keyed = script("").replace("name STRING", "name STRING, PRIMARY KEY (id, name) NOT ENFORCED");
+    assert_eq!([keyed, script("{{id}}/{{name}}")].map(|it| query(&it).unwrap()), [["1|1|x"]; 2]);
+}
+
+#[test]
+fn a_key_of_another_type_is_not_left_out_of_the_request() {
+    let (url, _) = server(|_| (200, r#"{"id":1,"name":"1"}"#));
+    let script = |path| tables("1,a", &format!("{url}/{path}"), "'lookup.cache' = 'NONE'") + JOIN;
+    for part in [" AND h.name = s.n", " AND s.t <> name AND 1 = h.name"] {
+        assert!(query(&(script("") + part)).unwrap_err().to_string().contains("another type"));
+        assert_eq!(query(&(script("{{id}}") + part)).unwrap(), ["1|1|1"]);
+    }
+    assert_eq!(query(&(script("") + " AND h.name = CAST(s.n AS STRING)")).unwrap(), ["1|1|1"]);
+}
+
+#[test]
 fn an_array_gives_a_row_for_each_object() {
     let (url, _) =
         server(|request| (200, if request.body == r#"{"ids":[1]}"# { r#"[{"name":"a"},{"name":"b"}]"# } else { "[]" }));

@@ -114,6 +114,7 @@ type Key = BTreeMap<usize, Value>;
 struct Service {
     remote: HttpLookup,
     columns: Vec<Column>,
+    primary_key: Vec<usize>,
     style: Style,
     has_arrays: bool,
 }
@@ -123,6 +124,7 @@ impl Service {
         Ok(Service {
             remote: remote(table)?,
             columns: table.physical().to_vec(),
+            primary_key: table.primary_key.clone(),
             style: Style::new(table, "json.")?,
             has_arrays: table.choice(RESULT_TYPE, &["single-value", "array"])? == Some("array"),
         })
@@ -165,7 +167,10 @@ impl Service {
                     json::read(json.get().as_bytes(), &column.ty, style)
                 }
                 // A server need not repeat what it was asked for.
-                (None, Some(sent)) => Ok(sent.clone()),
+                (None, Some(sent)) if key.len() == 1 || self.is_declared_key(at) => Ok(sent.clone()),
+                // The value may come from a filter in WHERE, which the server has ignored.
+                (None, Some(_)) => Err(bad("the response does not repeat a value that was sent")
+                    .with_remedy("name the columns that the server looks up by as placeholders, such as ?id={{id}}")),
                 (None, None) if self.style.requires_fields => Err(bad("the response lacks a field")),
                 (None, None) => Ok(Value::Null),
             };
@@ -176,6 +181,10 @@ impl Service {
             checked.map_err(|error| in_column(error, &column.name))
         };
         self.columns.iter().enumerate().map(value).collect()
+    }
+
+    fn is_declared_key(&self, column: usize) -> bool {
+        self.primary_key.contains(&column) || self.remote.placeholders().any(|name| name == self.columns[column].name)
     }
 
     fn other_shape(&self) -> Error {

@@ -217,9 +217,26 @@ fn a_postgres_slot_outlives_a_savepoint_is_watched_by_doctor_and_goes_with_its_j
     client.doctor_says("no longer exists");
     restart("DELETE FROM t WHERE id = 3", "ALTER TABLE t SET ('debezium.snapshot.mode' = 'when_needed');");
 
-    client.sql("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT SUM(n) AS n FROM t");
-    client.agrees_with(&postgres, "SELECT SUM(n) AS n FROM t");
+    let setting = format!("SET 'execution.checkpointing.savepoint-dir' = '{}/replaced'", dir.path().display());
+    client.sql(&format!("{setting}; CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT *, n + m AS total FROM t"));
+    postgres.run("DELETE FROM t WHERE id = 4");
+    client.agrees_with(&postgres, "SELECT *, n + m FROM t");
     // The second view is dropped while its slot is being created.
     client.sql("DROP MATERIALIZED VIEW v; CREATE MATERIALIZED VIEW v AS SELECT * FROM t; DROP MATERIALIZED VIEW v");
+    assert_eq!(postgres.slots_and_publications(), 0);
+}
+
+#[test]
+fn a_local_grid_leaves_no_slot_in_postgres() {
+    let Some(postgres) = Postgres::start() else { return };
+    postgres.run("CREATE TABLE t (id int PRIMARY KEY)");
+    let table = postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED");
+    let script = format!("{table} CREATE MATERIALIZED VIEW v AS SELECT * FROM t; SELECT * FROM t");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
+    command.args(["sql", "--local", "-e", &script]);
+    let mut local = keystead_testkit::PeerProcess::spawn(&mut command, &postgres.dir.path().join("local.log")).unwrap();
+    until(|| if postgres.slots_and_publications() == 4 { Ok(()) } else { Err("a slot is missing".to_owned()) });
+    local.signal("INT").unwrap();
+    until(|| local.try_wait().unwrap().map(drop).ok_or_else(|| local.log()));
     assert_eq!(postgres.slots_and_publications(), 0);
 }

@@ -42,6 +42,18 @@ impl Runtime {
         fenced.map(drop)
     }
 
+    /// Releases the resources of all pipelines, because the grid is about to be deleted. Returns the failures.
+    pub fn release_all_resources(&self) -> BoxFuture<'_, Vec<Error>> {
+        Box::pin(async move {
+            let (view, mut failures) = (self.env.cluster.view(), Vec::new());
+            for pipeline in view.extensions.pipelines.all() {
+                let released = self.release_resources(&pipeline.row).await;
+                failures.extend(released.err().filter(|error| error.code != Code::NoSuchJob));
+            }
+            failures
+        })
+    }
+
     /// For `doctor`: a pipeline's name, a warning and its remedy.
     pub fn resource_warnings(&self) -> BoxFuture<'_, Vec<(String, String, String)>> {
         Box::pin(async move {

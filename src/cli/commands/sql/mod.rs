@@ -97,6 +97,9 @@ pub(crate) async fn sql(args: &SqlArgs, security: &SecurityArgs, out: &mut (dyn 
         run(args, &client, script, &mut signals, out).await
     };
     let ran = Box::pin(ran).await;
+    for error in grid.node().pipelines.release_all_resources().await {
+        remark(&format!("warning: a job may have left its replication slot: {error}"));
+    }
     grid.shutdown().await;
     ran
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Kafka to Kafka, exactly once: runs job.sql on Keystead and on Apache Flink against one local broker.
 #
-#   benches/kafka/run.sh target/release/keystead    # about three minutes; the binary needs the feature `kafka`
+#   benches/kafka/run.sh target/release/keystead    # about three minutes
 #
 # Each engine first works off a backlog, timed by the broker from the first result to the last, which leaves out its
 # start. Then messages arrive at a fixed rate, and a read_committed consumer measures their latency. Every result is

@@ -271,6 +271,27 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(feature = "vendored-openssl")]
+    fn a_vendored_openssl_looks_for_the_systems_authorities_unless_others_are_named() {
+        const EXPECTED: &str = "KEYSTEAD_TEST_CA_LOCATION";
+        let location = |kafka: Kafka| kafka.config(&[]).unwrap().get("ssl.ca.location").unwrap_or("none").to_owned();
+        if let Ok(expected) = std::env::var(EXPECTED) {
+            assert_eq!(location(Kafka::new("127.0.0.1:1")), expected);
+            assert_eq!(location(Kafka::new("127.0.0.1:1").property("ssl.ca.location", "own.pem")), "own.pem");
+            return;
+        }
+        // The environment decides, so each case has a process of its own.
+        let usual = if matches!(option_env!("OPENSSL_NO_VENDOR"), None | Some("0")) { "probe" } else { "none" };
+        for (variable, expected) in [(None, usual), (Some("SSL_CERT_FILE"), "none"), (Some("SSL_CERT_DIR"), "none")] {
+            let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+            test.arg("a_vendored_openssl").env_remove("SSL_CERT_FILE").env_remove("SSL_CERT_DIR");
+            let output = test.envs(variable.map(|name| (name, "own"))).env(EXPECTED, expected).output().unwrap();
+            let said = String::from_utf8_lossy(&output.stdout);
+            assert!(said.contains("ok. 1 passed"), "{variable:?}: {said}");
+        }
+    }
+
+    #[test]
     fn java_properties_are_translated_and_wrong_ones_refused_without_their_values() {
         let with = |name: &str, value: &str| Kafka::new("127.0.0.1:1").property(name, value).config(&[]);
         let login = r#"a.PlainLoginModule required password='x username="y\'' username = shop;"#;

@@ -20,3 +20,8 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
         fatal(format!("{} cannot be read: {error}", shown(path.display())), "name a file that every peer sees")
     })
 }
+
+/// Says nothing about a file outside the allowlist.
+pub(crate) fn exists(path: &Path) -> bool {
+    Allowlist::installed().check_file(path).is_ok() && path.exists()
+}

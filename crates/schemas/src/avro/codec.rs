@@ -1,12 +1,14 @@
 //! Rust values as Avro messages.
 
 use super::binary::Input;
+use super::resolve::Resolver;
 use super::schema::{Node, Schema, malformed};
 use crate::cache::Cache;
 use crate::errors::{bad, shown};
 use crate::registry::{AVRO, Document, SchemaRegistry, Subject};
 use crate::wire;
 use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::ResolvedSchema;
 use apache_avro::writer::datum::GenericDatumWriter;
 use keystead_connectors::connector_support::quoted;
 use keystead_stream::{Error, Result};
@@ -57,8 +59,11 @@ impl AvroCodec {
         let mut message = Vec::new();
         if let Some((subject, _)) = self.confluent.as_deref() {
             wire::put_id(&mut message, subject.id(AVRO, std::slice::from_ref(&self.own.document))?);
+            wire::put_avro(&mut message, &self.own.graph, |out| self.own.write(value, out))?;
+        } else {
+            self.own.write(value, &mut message)?;
         }
-        self.own.write(value, &mut message).map(|()| message)
+        Ok(message)
     }
 
     /// The value of a message.
@@ -67,7 +72,7 @@ impl AvroCodec {
         let (id, body) = wire::split_id(message)?;
         let writer =
             writers.get(&id, || subject.registry.compiled(id, AVRO, |it| self.own.writer(&it.text, &it.references)))?;
-        self.own.read(&writer, body)
+        self.own.read(&writer, &wire::avro_value(body, &writer.graph))
     }
 }
 
@@ -145,14 +150,19 @@ impl Parsed {
     pub(super) fn read<T: DeserializeOwned>(&self, writer: &Parsed, mut bytes: &[u8]) -> Result<T> {
         let mut input = Input::new(bytes);
         input.skip(&writer.graph, writer.graph.root, 0).and_then(|()| input.end())?;
-        GenericDatumReader::builder(&writer.schema)
-            .writer_schemata(writer.references.iter().chain([&writer.schema]).collect())
-            .and_then(|reader| {
-                reader.maybe_reader_schema((writer.document.text != self.document.text).then_some(&self.schema)).build()
-            })
-            .and_then(|reader| apache_avro::from_value(&reader.read_value(&mut bytes)?))
-            .map_err(|error| {
-                bad(format!("the Avro value does not fit: {}", shown(error)), "correct the event's type or the schema")
-            })
+        let schemata = || Vec::from_iter(writer.references.iter().chain([&writer.schema]));
+        let reader = GenericDatumReader::builder(&writer.schema).writer_schemata(schemata());
+        let mut value = reader.and_then(|reader| reader.build()?.read_value(&mut bytes)).map_err(unfit)?;
+        if writer.document.text != self.document.text {
+            let written = ResolvedSchema::new_with_schemata(schemata()).map_err(unfit)?;
+            let own = ResolvedSchema::new(&self.schema).map_err(unfit)?;
+            let resolver = Resolver { written: written.get_names(), own: own.get_names() };
+            value = resolver.resolve(value, &writer.schema, &self.schema)?;
+        }
+        apache_avro::from_value(&value).map_err(unfit)
     }
+}
+
+pub(super) fn unfit(why: impl fmt::Display) -> Error {
+    bad(format!("the Avro value does not fit: {}", shown(why)), "correct the event's type or the schema")
 }

@@ -8,4 +8,5 @@ pub(crate) mod binary;
 pub(crate) mod codec;
 pub(crate) mod container;
 pub(crate) mod files;
+mod resolve;
 pub(crate) mod schema;

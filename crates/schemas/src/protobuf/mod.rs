@@ -1,5 +1,6 @@
 //! Protocol Buffers: `protox` compiles schemas, and `prost` and `prost-reflect` read messages.
 
+mod built_in;
 pub(crate) mod codec;
 pub(crate) mod schema;
 mod sources;

@@ -1,5 +1,6 @@
 //! A compiled Protobuf schema, and how the wire format names its message types.
 
+use super::built_in;
 use super::sources::{self, malformed, not_compiled};
 use crate::errors::{bad, invalid};
 use crate::local;
@@ -31,7 +32,7 @@ struct Parsed(BTreeMap<String, File>);
 
 impl FileResolver for Parsed {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        self.0.get(name).cloned().or_else(|| sources::built_in(name)).ok_or_else(|| protox::Error::file_not_found(name))
+        self.0.get(name).cloned().or_else(|| built_in::file(name)).ok_or_else(|| protox::Error::file_not_found(name))
     }
 }
 
@@ -48,17 +49,28 @@ impl ProtobufSchema {
         Self::of_texts(&Vec::from_iter(files.iter().map(|it| it.name())), &texts)
     }
 
-    /// Compiles a `.proto` file, whose imports are relative to its directory. Any other file is a descriptor set.
+    /// Compiles a `.proto` file. Any other file is a descriptor set.
+    ///
+    /// Imports are relative to its directory. If that is `ROOT/shop/v1` for the package `shop.v1`, `ROOT` is tried first.
     pub fn open(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref();
-        if path.extension().is_none_or(|extension| extension != "proto") {
+        let is_source = |path: &Path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("proto"));
+        if !is_source(path) {
             return Self::from_descriptor_set(&local::read(path)?);
         }
-        Self::compile(&[&path.file_name().unwrap_or_default().to_string_lossy()], |name| {
-            if !name.ends_with(".proto") || !Path::new(name).components().all(|it| matches!(it, Component::Normal(_))) {
+        let read = |path: &Path| String::from_utf8(local::read(path)?).map_err(malformed);
+        let (main, text) = (path.file_name().unwrap_or_default().to_string_lossy(), read(path)?);
+        let root = package_root(path, sources::parse(&main, &text)?.file_descriptor_proto().package());
+        Self::compile(&[&main], |name| {
+            if name == main {
+                return Ok(text.clone());
+            }
+            let import = Path::new(name);
+            if !is_source(import) || !import.components().all(|it| matches!(it, Component::Normal(_))) {
                 return Err(malformed(format!("the import {} is not a .proto file below its directory", quoted(name))));
             }
-            String::from_utf8(local::read(&path.with_file_name(name))?).map_err(malformed)
+            let from_root = root.map(|root| root.join(name)).filter(|it| local::exists(it));
+            read(&from_root.unwrap_or_else(|| path.with_file_name(name)))
         })
     }
 
@@ -78,7 +90,7 @@ impl ProtobufSchema {
         let (mut files, mut texts, mut bytes) = (BTreeMap::new(), BTreeMap::new(), 0);
         let mut wanted = BTreeSet::from_iter(roots.iter().map(|name| (*name).to_owned()));
         while let Some(name) = wanted.pop_first() {
-            if files.contains_key(&name) || sources::built_in(&name).is_some() {
+            if files.contains_key(&name) || built_in::file(&name).is_some() {
                 continue;
             }
             let text = load(&name)?;
@@ -161,6 +173,11 @@ impl ProtobufSchema {
             });
         }
     }
+}
+
+/// The directory above those that are named after a file's package, if there are such.
+fn package_root<'a>(file: &'a Path, package: &str) -> Option<&'a Path> {
+    package.rsplit('.').try_fold(file.parent()?, |dir, part| if dir.file_name()? == part { dir.parent() } else { None })
 }
 
 fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {

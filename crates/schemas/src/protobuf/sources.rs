@@ -1,4 +1,4 @@
-//! Parses the files of a schema within limits, and supplies those that need not be given.
+//! Parses the files of a schema within limits.
 
 use super::MAX_NESTING;
 use crate::errors::{invalid, shown};
@@ -6,37 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use keystead_stream::{Error, Result};
 use prost_reflect::{DynamicMessage, ReflectMessage, Value};
-use protox::file::{File, FileResolver, GoogleFileResolver};
+use protox::file::File;
 use std::fmt::Display;
-
-/// Confluent's registry has these built in, so schemas import them without a reference.
-const BUILT_IN: [(&str, &str); 6] = [
-    (
-        "confluent/meta.proto",
-        r#"package confluent; import "google/protobuf/descriptor.proto";
-        message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-        extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-        extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-        extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-        extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#,
-    ),
-    (
-        "confluent/type/decimal.proto",
-        "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
-    ),
-    ("google/type/date.proto", "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
-    ("google/type/latlng.proto", "package google.type; message LatLng { double latitude = 1; double longitude = 2; }"),
-    (
-        "google/type/money.proto",
-        "package google.type; message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }",
-    ),
-    (
-        "google/type/timeofday.proto",
-        "package google.type;
-        message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-];
 
 pub(super) fn malformed(why: impl Display) -> Error {
     invalid(format!("the Protobuf schema is not valid: {}", shown(why)), "correct the schema")
@@ -45,13 +16,6 @@ pub(super) fn malformed(why: impl Display) -> Error {
 /// The debug form has the line and column.
 pub(super) fn not_compiled(error: protox::Error) -> Error {
     malformed(format!("{error:?}"))
-}
-
-pub(super) fn built_in(name: &str) -> Option<File> {
-    match BUILT_IN.iter().find(|(known, _)| *known == name) {
-        Some((_, text)) => File::from_source(name, &format!("syntax = \"proto3\"; {text}")).ok(),
-        None => GoogleFileResolver::new().open_file(name).ok(),
-    }
 }
 
 /// Reads source text, or a file's descriptor in base64, which is what some clients register.

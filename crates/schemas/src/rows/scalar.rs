@@ -72,7 +72,8 @@ impl Scalar<'_> {
             (Text(text), SqlType::Bytes) => Value::Bytes(text.into()),
             (Text(text), SqlType::Date | SqlType::Time | SqlType::Timestamp(_)) => text::parse_text(text, ty).ok()?,
             (Text(text), SqlType::Decimal(..)) => {
-                let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+                let (whole, fraction) =
+                    text.split_once('.').filter(|(_, it)| !it.starts_with(['+', '-'])).unwrap_or((text, ""));
                 Decimal([whole, fraction].concat().parse().ok()?, fraction.len().try_into().ok()?).converted(ty)?
             }
             (Bytes(bytes), SqlType::Bytes) => Value::Bytes(bytes.to_vec()),

@@ -176,3 +176,102 @@ fn rust_values_follow_a_schema_change_but_not_to_another_unit() {
         assert_fails(decode(&field, 1), ErrorKind::BadInput, said);
     }
 }
+
+fn decode<T: serde::de::DeserializeOwned>(writer: &str, own: &str, body: &[u8]) -> Result<T> {
+    AvroCodec::new(own).unwrap().confluent(registry_of("AVRO", writer), "s").decode(&framed(body))
+}
+
+/// A record that differs from the others only in its name.
+fn booking(name: &str) -> serde_json::Value {
+    json!({"type": "record", "name": name, "fields": [{"name": "cents", "type": "int"}]})
+}
+
+#[test]
+fn rust_values_keep_their_branch_of_a_union_of_similar_records() {
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Amount {
+        cents: i32,
+    }
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    enum Booking {
+        Credit(Amount),
+        Debit(Amount),
+    }
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Order {
+        first: Booking,
+        rest: Option<Vec<Booking>>,
+    }
+    let schema = |names: [&str; 2]| {
+        let rest = json!(["null", {"type": "array", "items": names}]);
+        record(json!([{"name": "first", "type": names.map(booking)}, {"name": "rest", "type": rest}]))
+    };
+    let (own, debit) = (schema(["Credit", "Debit"]), || Booking::Debit(Amount { cents: 5 }));
+    for (writer, at) in [(format!("{own} "), 2), (schema(["old.Debit", "Credit"]), 0)] {
+        let order: Order = decode(&writer, &own, &[at, 10, 2, 2, at, 10, 0]).unwrap();
+        assert_eq!(order, Order { first: debit(), rest: Some(vec![debit()]) });
+    }
+    assert_fails(decode::<Order>(&schema(["Credit", "Fee"]), &own, &[2, 10, 0]), ErrorKind::BadInput, "shop.Fee");
+    let (both, one) = (json!(["Credit", "Debit"].map(booking)).to_string(), booking("Credit").to_string());
+    assert_fails(decode::<Amount>(&both, &one, &[2, 10]), ErrorKind::BadInput, "Debit");
+}
+
+#[test]
+fn a_rust_value_is_not_rounded_to_a_float() {
+    let narrowed = |number: f64| decode::<Option<f32>>(r#""double""#, r#"["null","float"]"#, &number.to_le_bytes());
+    assert_eq!(narrowed(0.5).unwrap(), Some(0.5));
+    assert_fails(narrowed(1e300), ErrorKind::BadInput, "float");
+}
+
+#[test]
+fn a_default_of_a_rust_value_has_a_byte_for_each_character() {
+    #[derive(serde::Deserialize)]
+    struct Order {
+        #[serde(with = "apache_avro::serde::bytes")]
+        mask: Vec<u8>,
+    }
+    let own = record(json!([{"name": "mask", "type": "bytes", "default": "\u{ff}"}]));
+    assert_eq!(decode::<Order>(&record(json!([])), &own, &[]).unwrap().mask, [0xff]);
+}
+
+#[test]
+fn a_row_does_not_guess_its_record_in_a_union() {
+    let schema = record(json!([{"name": "a", "type": [booking("Credit"), booking("Debit")]}]));
+    let format = plain(&schema, &columns([("a", SqlType::Row(columns([("cents", SqlType::Int)])))]));
+    assert_fails(write(&format, &[Value::List(vec![Value::Int(1)])]), ErrorKind::Invalid, "several records");
+    assert_fails(format.columns(), ErrorKind::Invalid, "different types");
+}
+
+#[test]
+fn bare_bytes_have_no_length_in_confluents_format() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(transparent)]
+    struct Key(#[serde(with = "apache_avro::serde::bytes")] Vec<u8>);
+    let (schema, column, body) = (r#""bytes""#, columns([("a", SqlType::Bytes)]), b"\x02A");
+    let (registry, row) = (registry_of("AVRO", schema), [Value::Bytes(body.into())]);
+    let format = Arc::new(AvroRows::new(column.clone(), Some(schema), Some((registry.clone(), None))).unwrap());
+    assert_eq!(Arc::clone(&format).reader(column.clone())(&framed(body)).unwrap(), row);
+    assert_eq!(write(&*format, &row).unwrap(), body);
+    assert_eq!(write(&plain(schema, &column), &row).unwrap(), b"\x04\x02A");
+    let codec = AvroCodec::new(schema).unwrap().confluent(registry, "s");
+    assert_eq!(codec.decode::<Key>(&framed(body)).unwrap().0, body);
+    assert_eq!(codec.encode(&Key(body.into())).unwrap(), framed(body));
+}
+
+#[test]
+fn a_default_may_be_a_number_that_json_lacks() {
+    let schema = record(json!([
+        {"name": "id", "type": "long"},
+        {"name": "a", "type": "double", "default": "NaN"},
+        {"name": "b", "type": "float", "default": "-Infinity"},
+    ]));
+    let derived = plain(&schema, &[]).columns().unwrap();
+    assert_eq!(read(confluent(Some(&schema)), &derived, &message("avro", 0)).unwrap(), "1|NaN|-Infinity");
+}
+
+#[test]
+fn a_sign_after_the_point_is_not_a_decimal() {
+    let decimal = |bytes| read(plain(r#""string""#, &[]), &columns([("a", SqlType::Decimal(4, 2))]), bytes);
+    assert_eq!(decimal(b"\x06-.5").unwrap(), "-0.50");
+    assert_fails(decimal(b"\x06.-5"), ErrorKind::BadInput, "cannot be read");
+}

@@ -70,3 +70,13 @@ fn mutations(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
         replaced.into_iter().chain([bytes[..at].to_vec()])
     })
 }
+
+/// A registry that gives this schema for every id, and the id 1 for every schema.
+fn registry_of(kind: &str, schema: &str) -> SchemaRegistry {
+    let answer = serde_json::json!({"id": 1, "schemaType": kind, "schema": schema}).to_string();
+    registry(move |_| http_response(200, &[], &answer))
+}
+
+fn framed(body: &[u8]) -> Vec<u8> {
+    [&[0, 0, 0, 0, 1], body].concat()
+}

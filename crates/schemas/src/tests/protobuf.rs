@@ -133,3 +133,48 @@ fn rust_values_name_their_type_and_register_its_imports() {
     let encoded = ["shop.Refund", "shop.Order"].map(|name| hex::encode(codec(name).encode(&Order { id: 1 }).unwrap()));
     assert_eq!(encoded, ["0000000009000801", "000000000902020801"]);
 }
+
+#[test]
+fn a_field_that_the_writer_has_widened_is_not_cut_to_the_tables_schema() {
+    let own = parse("message Order { Part part = 1; int32 added = 2; } message Part { int32 size = 1; }");
+    let writer = "syntax = 'proto3'; package shop; message Order { Part p = 1; } message Part { int64 s = 1; }";
+    let message = framed(&[vec![0], 5_000_000_000_i64.encode_to_vec().encode_to_vec()].concat());
+    let read_as = |ty| {
+        let columns = columns([("part", SqlType::Row(columns([("size", ty)]))), ("added", SqlType::Int)]);
+        let registry = Some((registry_of("PROTOBUF", writer), None));
+        read(ProtobufRows::new(columns.clone(), options(&own), registry).unwrap(), &columns, &message)
+    };
+    assert_eq!(read_as(SqlType::BigInt).unwrap(), "(5000000000)|0");
+    assert_fails(read_as(SqlType::Int), ErrorKind::BadInput, "5000000000 cannot be read as INT");
+}
+
+#[test]
+fn every_import_that_confluents_clients_leave_out_is_built_in() {
+    let google = "calendar_period color datetime dayofweek decimal expr fraction interval month phone_number \
+        postal_address quaternion";
+    let imports = String::from_iter(google.split(' ').map(|name| format!("import 'google/type/{name}.proto';")));
+    let schema = parse(&format!(
+        "{imports} import 'confluent/types/decimal.proto'; import 'confluent/type/variant.proto';
+        message Order {{ google.type.DayOfWeek a = 1; confluent.type.Decimal b = 2; }}"
+    ));
+    let columns = columns([("a", SqlType::String), ("b", SqlType::Decimal(4, 0))]);
+    assert_eq!(read(plain(&schema, &columns), &columns, &[8, 7, 0x12, 3, 0x0a, 1, 9]).unwrap(), "SUNDAY|9");
+}
+
+#[test]
+fn imports_are_found_beside_a_file_and_from_the_root_of_its_package() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("shop/v1");
+    std::fs::create_dir_all(&dir).unwrap();
+    let order = "import 'shop/v1/a.proto'; import 'b.proto'; message Order { A a = 1; B b = 2; }";
+    for (name, text) in
+        [("a.proto", "enum A { X = 0; }"), ("b.proto", "enum B { Y = 0; }"), ("c.proto", order), ("D.PROTO", order)]
+    {
+        std::fs::write(dir.join(name), format!("syntax = 'proto3'; package shop.v1; {text}")).unwrap();
+    }
+    let columns = columns([("a", SqlType::String), ("b", SqlType::String)]);
+    for name in ["c.proto", "D.PROTO"] {
+        let schema = ProtobufSchema::open(dir.join(name)).unwrap();
+        assert_eq!(read(plain(&schema, &columns), &columns, &[]).unwrap(), "X|Y");
+    }
+}

@@ -31,8 +31,8 @@ impl Encoder<'_> {
             (Node::Boolean, Json::Bool(value)) => out.push((*value).into()),
             (Node::Int(_), _) => put_long(out, i32::try_from(json.as_i64()?).ok()?.into()),
             (Node::Long(_), _) => put_long(out, json.as_i64()?),
-            (Node::Float, _) => out.extend((json.as_f64()? as f32).to_le_bytes()),
-            (Node::Double, _) => out.extend(json.as_f64()?.to_le_bytes()),
+            (Node::Float, _) => out.extend((float(json)? as f32).to_le_bytes()),
+            (Node::Double, _) => out.extend(float(json)?.to_le_bytes()),
             (Node::String(_), Json::String(text)) => put_bytes(out, text.as_bytes()),
             (Node::Bytes(size, _), Json::String(text)) => {
                 let bytes: Vec<u8> = text.chars().map(|it| it.try_into().ok()).collect::<Option<_>>()?;
@@ -76,4 +76,9 @@ impl Encoder<'_> {
         }
         Some(())
     }
+}
+
+/// JSON has `NaN` and the infinities only as strings.
+fn float(json: &Json) -> Option<f64> {
+    json.as_f64().or_else(|| json.as_str()?.parse().ok().filter(|number: &f64| !number.is_finite()))
 }

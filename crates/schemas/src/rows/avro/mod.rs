@@ -92,7 +92,8 @@ impl RowFormat for AvroRows {
         Box::new(move |message| {
             let (id, body) = wire::split_id(message)?;
             let resolve = |it: &Registered| self.resolve(Arc::new(Schema::parse(&it.text, &it.references)?), &columns);
-            readers.get(&id, || registry.compiled(id, AVRO, resolve))?.read(body)
+            let reader = readers.get(&id, || registry.compiled(id, AVRO, resolve))?;
+            reader.read(&wire::avro_value(body, &reader.schema))
         })
     }
 
@@ -112,7 +113,11 @@ impl RowFormat for AvroRows {
     }
 
     fn write(&self, row: &[Value], out: &mut Vec<u8>) -> Result<()> {
-        self.writer()?.0.write(row, out)
+        let (writer, _) = self.writer()?;
+        match self.subject {
+            Some(_) => wire::put_avro(out, &writer.schema, |out| writer.write(row, out)),
+            None => writer.write(row, out),
+        }
     }
 
     fn columns(&self) -> Result<Vec<Column>> {

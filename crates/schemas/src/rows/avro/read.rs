@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) struct Reader {
-    schema: Arc<Schema>,
+    pub(super) schema: Arc<Schema>,
     step: Step,
     ty: SqlType,
     is_bare: bool,

@@ -101,7 +101,8 @@ fn sql_type(schema: &Schema, id: Id, depth: usize, expansion: &mut Expansion) ->
             for branch in schema.branches(id) {
                 common = match (common, sql_type(schema, branch, depth, expansion)?) {
                     (None, ty) => Some(ty),
-                    (Some(a), b) if a == b => Some(a),
+                    // Records with the same fields differ in their names, which a row would lose.
+                    (Some(a), b) if a == b && !matches!(a, SqlType::Row(_)) => Some(a),
                     (Some(a), b) if (a.is_integer() && b.is_integer()) || (a.is_float() && b.is_float()) => {
                         a.common(&b)
                     }

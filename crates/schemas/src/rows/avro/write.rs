@@ -11,7 +11,7 @@ use keystead_stream::Result;
 use std::sync::Arc;
 
 pub(super) struct Writer {
-    schema: Arc<Schema>,
+    pub(super) schema: Arc<Schema>,
     step: Step,
     ty: SqlType,
     is_bare: bool,
@@ -109,6 +109,10 @@ fn plan(schema: &Schema, id: Id, ty: &SqlType, expansion: &mut Expansion) -> Res
                     Ok(step) => steps.push((index, step)),
                     Err(error) => failure = Some(error),
                 }
+            }
+            if steps.iter().filter(|(_, step)| matches!(step.1, Shape::Record(_))).count() > 1 {
+                let remedy = "give a schema with only one of them, or declare a field that the others lack";
+                return Err(invalid("the row matches several records of a union", remedy));
             }
             match failure {
                 Some(error) if steps.is_empty() => return Err(error),

@@ -91,7 +91,7 @@ impl RowFormat for ProtobufRows {
                 let name = own.map(|own| own.full_name()).or(self.options.message.as_deref());
                 let written = ProtobufSchema::registered(schema)?.message_at(&key.1, name)?;
                 // The table's own schema finds fields by number, and so follows renames.
-                Binding::new(own.unwrap_or(&written), &columns, false)
+                Binding::new(own.unwrap_or(&written), &columns, false).map(|binding| binding.reading(written))
             };
             read(&*bindings.get(&key, || subject.registry.compiled(id, PROTOBUF, bind))?, body)
         })

@@ -9,6 +9,7 @@ use chrono::{Datelike, NaiveDate};
 use keystead_sql_expr::data::{Column, Row, SqlType, Value};
 use keystead_stream::Result;
 use prost_reflect::{DynamicMessage, Kind, Value as Proto};
+use std::borrow::Cow;
 
 pub(super) fn row(binding: &Binding, columns: &[Column], bytes: &[u8], defaults: bool) -> Result<Row> {
     fields(binding, columns, &DynamicMessage::decode(binding.message.clone(), bytes).map_err(damaged)?, defaults)
@@ -20,10 +21,14 @@ fn fields(binding: &Binding, columns: &[Column], message: &DynamicMessage, defau
         let Column { name, ty, .. } = &columns[*column];
         // The empty date is not a date.
         let has_default = !field.supports_presence() || (defaults && !matches!(form, Form::Date));
-        if *ty == SqlType::Null || !(has_default || message.has_field(field)) {
+        // The message may have the writer's type, so only the numbers are the same.
+        let is_set = message.has_field_by_number(field.number());
+        if *ty == SqlType::Null || !(has_default || is_set) {
             continue;
         }
-        let read = match (&*message.get_field(field), ty, key) {
+        let value = message.get_field_by_number(field.number()).filter(|_| is_set || !field.supports_presence());
+        let value = value.unwrap_or_else(|| Cow::Owned(Proto::default_value_for_field(field)));
+        let read = match (&*value, ty, key) {
             (Proto::List(items), SqlType::Array(element), _) => {
                 items.iter().map(|item| single(form, item, element, defaults)).collect::<Result<_>>().map(Value::List)
             }
@@ -34,6 +39,8 @@ fn fields(binding: &Binding, columns: &[Column], message: &DynamicMessage, defau
                 })
                 .collect::<Result<_>>()
                 .and_then(|entries| scalar::map(entries, ty)),
+            (Proto::List(_) | Proto::Map(_), ..) => Err(unreadable("a repeated field", ty)),
+            (_, SqlType::Array(_) | SqlType::Map(..), _) => Err(unreadable("a field that is not repeated", ty)),
             (value, ..) => single(form, value, ty, defaults),
         };
         row[*column] = read.map_err(|error| in_column(error, name))?;
@@ -87,6 +94,7 @@ fn well_known(form: &Form, message: &DynamicMessage) -> Option<Scalar<'static>> 
             let date = NaiveDate::from_ymd_opt(year as i32, below(2, 13)? as u32, below(3, 32)? as u32)?;
             Scalar::Date(i64::from(date.num_days_from_ce()) - EPOCH_DAYS)
         }
-        _ => Scalar::decimal(field(1)?.as_bytes()?, field(3)?.as_i32()?).ok()?,
+        Form::Decimal => Scalar::decimal(field(1)?.as_bytes()?, field(3)?.as_i32()?).ok()?,
+        _ => return None,
     })
 }

@@ -58,6 +58,22 @@ impl Binding {
             .find(|it| it.cardinality() == Cardinality::Required && fields.iter().all(|bound| bound.field != *it));
         Ok(Binding { message: message.clone(), fields, lacking })
     }
+
+    /// Decodes with the writer's type if a field that is read has another kind there. An `int64` that is decoded as
+    /// an `int32` would silently lose its high bits.
+    pub(super) fn reading(self, written: MessageDescriptor) -> Binding {
+        if self.agrees_with(&written) { self } else { Binding { message: written, ..self } }
+    }
+
+    fn agrees_with(&self, written: &MessageDescriptor) -> bool {
+        self.fields.iter().all(|Bound { field, key, form, .. }| {
+            written.get_field(field.number()).is_none_or(|other| match key.as_ref().zip(entry(&other)) {
+                Some((key, (keys, values))) => key.agrees_with(&keys) && form.agrees_with(&values),
+                // Of a repeated field, a single one would keep only the last value.
+                None => key.is_some() || (form.agrees_with(&other.kind()) && (field.is_list() || !other.is_list())),
+            })
+        })
+    }
 }
 
 /// The kinds of a map's keys and values.
@@ -95,6 +111,17 @@ impl Form {
             }
             _ => return None,
         })
+    }
+
+    fn agrees_with(&self, written: &Kind) -> bool {
+        match (self, written) {
+            (Form::Plain(Kind::Enum(_) | Kind::Int32), Kind::Enum(_) | Kind::Int32) => true,
+            (Form::Plain(Kind::Bytes), Kind::Message(_)) => true,
+            (Form::Plain(own), _) => own == written,
+            (Form::Wrapper(own), Kind::Message(message)) => message.get_field(1).is_none_or(|it| it.kind() == *own),
+            (Form::Row(binding), Kind::Message(message)) => binding.agrees_with(message),
+            _ => true,
+        }
     }
 
     /// The type of a single value.

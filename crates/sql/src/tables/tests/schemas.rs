@@ -178,6 +178,25 @@ mod kafka {
     }
 
     #[test]
+    fn only_the_key_of_an_old_row_must_fit() {
+        let Some((name, table)) = topic() else { return };
+        let schema = r#"{"type": "record", "name": "Envelope", "fields": [
+            {"name": "before", "type": ["null", {"type": "record", "name": "Value", "fields": [
+                {"name": "id", "type": "int"}, {"name": "price", "type": "string"}]}]},
+            {"name": "after", "type": ["null", "Value"]}, {"name": "op", "type": "string"}]}"#;
+        let answer = serde_json::json!({ "schema": schema }).to_string();
+        let url = serve_http(move |_| http_response(200, &[], &answer)).unwrap();
+        // The inserts of (1, '7') and (2, '7'), and the delete of (1, '').
+        let events = ["00020202370263", "00020402370263", "020200000264"].map(|it| format!("('k', X'0000000001{it}')"));
+        let raw = "'connector' = 'kafka', 'format' = 'raw', 'key.format' = 'raw', 'key.fields' = 'k',
+            'value.fields-include' = 'EXCEPT_KEY'";
+        insert(&format!("{} INSERT INTO {name} VALUES {}", table("k STRING, v BYTES", raw), events.join(", ")));
+        let columns = "id INT PRIMARY KEY NOT ENFORCED, price DECIMAL(3, 0)";
+        let table = table(columns, &confluent("debezium-avro-confluent", &url));
+        expect(&format!("{table} SELECT * FROM {name}"), &name, &["2|7"]);
+    }
+
+    #[test]
     fn updates_are_written_as_upserts_and_as_debeziums_events() {
         let Some(url) = server("KEYSTEAD_TEST_REGISTRY") else { return };
         let part = |part| format!("'{part}.format' = 'avro-confluent', '{part}.avro-confluent.url' = '{url}'");

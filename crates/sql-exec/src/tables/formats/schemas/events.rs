@@ -8,7 +8,7 @@ use crate::tables::formats::metadata::Declared;
 use crate::tables::formats::{Field, bad, scalar};
 use crate::tables::options::printable;
 use crate::tables::{Table, changelog};
-use keystead_schemas::rows::{AvroRows, RowFormat};
+use keystead_schemas::rows::{AvroRows, ReadRow, RowFormat};
 use keystead_stream::engine::Kind;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -64,6 +64,8 @@ impl Envelope {
 pub(in crate::tables::formats) struct Events {
     envelope: Envelope,
     events: Decoder,
+    /// Reads only the key of the old row. What stands in for its other values need not fit their types.
+    by_key: Option<ReadRow>,
     keys: Option<Decoder>,
 }
 
@@ -77,7 +79,13 @@ impl Events {
         }
         let key = Vec::from_iter(fields.iter().filter(|field| envelope.key.contains(&field.column.name)).cloned());
         let keys = envelope.keys.clone().map(|keys| Decoder::new(keys.reader(wanted(&key)), &key));
-        Events { envelope, events: Decoder::new(rows.reader(event), fields), keys }
+        let by_key = (!envelope.key.is_empty()).then(|| {
+            let (mut event, mut before) = (event.clone(), wanted(fields));
+            before.iter_mut().filter(|it| !envelope.key.contains(&it.name)).for_each(|it| it.ty = SqlType::Null);
+            event[0].ty = SqlType::Row(before);
+            Arc::clone(&rows).reader(event)
+        });
+        Events { envelope, events: Decoder::new(rows.reader(event), fields), by_key, keys }
     }
 
     /// Appends the rows of a change event.
@@ -85,7 +93,10 @@ impl Events {
         if message.is_empty() {
             return Ok(());
         }
-        let mut event = (self.events.read)(message)?.into_iter();
+        let mut event = match ((self.events.read)(message), &self.by_key) {
+            (Err(error), Some(by_key)) if error.is_about_one_event() => by_key(message)?.into_iter(),
+            (event, _) => event?.into_iter(),
+        };
         let [before, after, operation, time, source] = std::array::from_fn(|_| event.next().unwrap_or_default());
         let Value::Text(operation) = operation else {
             return Err(bad("the change event has no 'op'").with_remedy(FOREIGN_REMEDY));

@@ -5,6 +5,8 @@
 pub use keystead_cdc as cdc;
 #[cfg(feature = "http")]
 pub use keystead_http as http;
+#[cfg(feature = "iceberg")]
+pub use keystead_iceberg as iceberg;
 #[cfg(feature = "mysql")]
 pub use keystead_mysql as mysql;
 #[cfg(feature = "schemas")]

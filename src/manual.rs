@@ -65,6 +65,10 @@ struct Protobuf;
 #[doc = include_str!("../docs/HTTP.md")]
 struct Http;
 
+#[cfg(feature = "iceberg")]
+#[doc = include_str!("../docs/ICEBERG.md")]
+struct Iceberg;
+
 #[doc = include_str!("../docs/SECRETS.md")]
 struct Secrets;
 

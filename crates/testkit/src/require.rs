@@ -12,6 +12,7 @@ const PREREQUISITES: &[(&str, &str)] = &[
     ("go", "install Go and run examples/go/generate.sh"),
     ("grpcio", "pip install grpcio grpcio-tools grpcio-reflection grpcio-status; KEYSTEAD_PYTHON names the Python"),
     ("hdfs", "see `.ci/servers start hdfs`"),
+    ("iceberg", "see `.ci/servers start iceberg`"),
     ("kafka", "see `.ci/servers start kafka`"),
     ("kinesis", "see `.ci/servers start kinesis`"),
     ("loop-device", "run as root on a machine that can mount one"),

@@ -51,7 +51,10 @@ pub fn tidy(op: &mut Op) {
     if let Op::Scan(scan @ Scan { watermark: None, .. }) = op {
         set(scan, None);
     }
-    if let Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) = op {
+    // Iceberg has a type of its own for `TIMESTAMP_LTZ`.
+    if let Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) = op
+        && table.connector() != "iceberg"
+    {
         take_columns(table);
     }
 }

@@ -184,7 +184,7 @@ fn has_new_connector(op: &Op) -> bool {
     let is_new = |table: &Table| {
         secrets::has_any(table)
             || table.has_schema_format()
-            || matches!(table.connector(), "http" | "http-sink" | "http-async-sink" | "rest-lookup")
+            || matches!(table.connector(), "http" | "http-sink" | "http-async-sink" | "rest-lookup" | "iceberg")
             || table.option("url").is_some_and(|url| url.starts_with("jdbc:mysql:") || url.starts_with("jdbc:mariadb:"))
     };
     match op {

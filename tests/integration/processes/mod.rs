@@ -3,10 +3,14 @@
 mod cli;
 #[cfg(feature = "sql")]
 mod http_connector;
+#[cfg(all(feature = "iceberg", feature = "kafka", feature = "schemas", feature = "sql"))]
+mod iceberg;
 #[cfg(all(feature = "kafka", feature = "sql"))]
 mod kafka;
 mod kill;
 mod manual;
+#[cfg(feature = "sql")]
+mod mysql_cdc;
 mod output;
 #[cfg(feature = "sql")]
 mod postgres_cdc;

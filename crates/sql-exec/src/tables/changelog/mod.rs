@@ -35,7 +35,7 @@ pub fn is_captured(table: &Table) -> bool {
 
 /// Whether a table is captured from its database's log. Its scans are always marked.
 pub fn is_direct(table: &Table) -> bool {
-    table.connector() == "postgres-cdc"
+    matches!(table.connector(), "postgres-cdc" | "mysql-cdc")
 }
 
 /// Whether they are Canal's or Maxwell's.

@@ -21,9 +21,9 @@ const OPTIONS: [&str; 7] =
 /// Flink's numbers for what is not chosen here: pages and batches close at a size in bytes, and retries never end.
 const WITHOUT_EFFECT: [&str; 4] =
     ["scan.fetch-size", "sink.buffer-flush.max-rows", "sink.max-retries", "lookup.max-retries"];
-const USUAL_LINGER: Duration = Duration::from_millis(200);
+pub(super) const USUAL_LINGER: Duration = Duration::from_millis(200);
 
-fn style() -> Style {
+pub(super) fn style() -> Style {
     Style { hex: true, ..Style::default() }
 }
 
@@ -43,7 +43,7 @@ fn remote(table: &Table) -> Result<PostgresTable> {
     Ok(if guarantee == Some("at-least-once") { remote.at_least_once() } else { remote })
 }
 
-fn column_names(table: &Table, columns: &[usize]) -> Vec<String> {
+pub(super) fn column_names(table: &Table, columns: &[usize]) -> Vec<String> {
     columns.iter().map(|at| table.columns[*at].name.clone()).collect()
 }
 
@@ -155,7 +155,7 @@ fn has_zero_character(value: &Value) -> bool {
 }
 
 /// Writes a JSON array of values, given as pairs of their index in the row and their column in the table.
-fn key_encoder(table: &Table, key: impl Iterator<Item = (usize, usize)>) -> Encode {
+pub(super) fn key_encoder(table: &Table, key: impl Iterator<Item = (usize, usize)>) -> Encode {
     let key: Vec<(usize, SqlType)> = key.map(|(at, column)| (at, table.columns[column].ty.clone())).collect();
     Box::new(move |row, out| json_writer::write_array(out, key.iter().map(|(at, ty)| (&row[*at], ty)), style()))
 }

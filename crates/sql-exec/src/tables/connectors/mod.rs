@@ -7,6 +7,8 @@ mod datagen;
 mod elasticsearch;
 pub(super) mod filesystem;
 mod http;
+#[cfg(feature = "iceberg")]
+mod iceberg;
 mod jdbc;
 #[cfg(feature = "kafka")]
 mod kafka;
@@ -14,6 +16,7 @@ pub(super) mod keystead;
 #[cfg(feature = "kinesis")]
 mod kinesis;
 mod lookup_cache;
+mod mysql;
 mod print;
 #[cfg(any(test, feature = "test-util"))]
 pub(super) mod values;
@@ -45,6 +48,8 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     ("http-async-sink", &http::Http),
     ("http-sink", &http::Http),
     ("rest-lookup", &http::Http),
+    #[cfg(feature = "iceberg")]
+    ("iceberg", &iceberg::Iceberg),
     ("jdbc", &jdbc::Jdbc),
     #[cfg(feature = "kafka")]
     ("kafka", &kafka::Kafka),
@@ -53,6 +58,7 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
     ("keystead", &keystead::Keystead),
     #[cfg(feature = "kinesis")]
     ("kinesis", &kinesis::Kinesis),
+    ("mysql-cdc", &cdc::mysql::MySqlCdc),
     ("postgres-cdc", &cdc::postgres::PostgresCdc),
     ("print", &print::Print),
     #[cfg(any(test, feature = "test-util"))]
@@ -60,7 +66,7 @@ const CONNECTORS: &[(&str, &dyn Connector)] = &[
 ];
 
 /// The connectors that only some builds have, and the Cargo feature of each.
-const FEATURES: [(&str, &str); 8] = [
+const FEATURES: [(&str, &str); 9] = [
     ("kafka", "kafka"),
     ("upsert-kafka", "kafka"),
     ("elasticsearch", "elasticsearch"),
@@ -68,6 +74,7 @@ const FEATURES: [(&str, &str); 8] = [
     ("elasticsearch-8", "elasticsearch"),
     ("opensearch", "elasticsearch"),
     ("opensearch-2", "elasticsearch"),
+    ("iceberg", "iceberg"),
     ("kinesis", "kinesis"),
 ];
 
@@ -134,7 +141,9 @@ fn names(names: &[&str]) -> Vec<String> {
 
 pub(super) fn find(table: &Table) -> Result<&'static dyn Connector> {
     let name = table.required("connector")?;
-    if let Some((_, connector)) = CONNECTORS.iter().find(|(known, _)| *known == name) {
+    if mysql::is_chosen(table) {
+        return Ok(&mysql::MySqlJdbc);
+    } else if let Some((_, connector)) = CONNECTORS.iter().find(|(known, _)| *known == name) {
         return Ok(*connector);
     }
     Err(match FEATURES.iter().find(|(known, _)| *known == name) {

@@ -20,7 +20,7 @@ fn a_wrong_definition_is_refused_with_the_nearest_valid_one() {
         ("a INT", "'connector' = 'datagen', 'fields.a.min' = '2', 'fields.a.max' = '1'".to_owned(), "is empty"),
         (
             "a INT",
-            "'connector' = 'jdbc', 'table-name' = 't', 'url' = 'jdbc:mysql://u:hunter2@h'".to_owned(),
+            "'connector' = 'jdbc', 'table-name' = 't', 'url' = 'jdbc:oracle://u:hunter2@h'".to_owned(),
             "PostgreSQL",
         ),
     ] {

@@ -11,6 +11,7 @@ mod json;
 mod launches;
 mod lookups;
 mod maps;
+mod mysql;
 mod rolling;
 mod schemas;
 mod servers;

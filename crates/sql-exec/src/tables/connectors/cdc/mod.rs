@@ -1,23 +1,26 @@
 //! Tables that are captured from a database's log. The scans of one database in a plan share a source.
 
+pub(super) mod mysql;
 pub(super) mod postgres;
-mod rows;
+pub(super) mod rows;
 
 pub(crate) use rows::Decoder;
 
 use super::Metadata;
 use crate::data::SqlType;
 use crate::plan::{Op, Plan, Scan};
-use crate::tables::{Table, managed, options};
+use crate::tables::{Capabilities, Table, managed, options};
 use keystead_cdc::change::{Capture, ChangeLog, Identity};
 use keystead_stream::Result;
 use std::time::Duration;
 
 /// The starts of the options in which the tables of one source may differ.
-const OF_ONE_TABLE: [&str; 7] = [
+const OF_ONE_TABLE: [&str; 9] = [
     "schema-name",
     "table-name",
     "changelog-mode",
+    "server-id",
+    "scan.incremental.snapshot.chunk.key-column",
     "scan.watermark.",
     "scan.changelog.",
     "scan.include-",
@@ -34,7 +37,21 @@ fn metadata() -> Vec<Metadata> {
 
 /// The database of a table whose secrets are resolved. It does no I/O.
 pub(crate) fn log(table: &Table) -> Result<Box<dyn ChangeLog>> {
-    Ok(Box::new(postgres::settings(table)?))
+    Ok(if is_mysql(table) { Box::new(mysql::settings(table)?) } else { Box::new(postgres::settings(table)?) })
+}
+
+fn is_mysql(table: &Table) -> bool {
+    table.connector() == "mysql-cdc"
+}
+
+fn capabilities(table: &Table) -> Result<Capabilities> {
+    log(table)?;
+    capture(table, &[])?;
+    if table.primary_key.is_empty() && table.metadata.iter().any(|(key, _)| key == COMMIT_TIME) {
+        let cause = "without a key, the 'op_ts' of a deleted row is not known";
+        return Err(table.invalid(cause).with_remedy("declare a PRIMARY KEY, or remove that column"));
+    }
+    Ok(Capabilities { scan: true, updating: true, ..Capabilities::default() })
 }
 
 /// What a scan of these columns needs from the database.
@@ -44,7 +61,10 @@ pub(crate) fn capture(table: &Table, read: &[usize]) -> Result<Capture> {
     };
     let types = Vec::from_iter(read.iter().map(|at| (&table.columns[*at].ty, table.metadata_key(*at))));
     Ok(Capture {
-        schema: table.option("schema-name").unwrap_or("public").to_owned(),
+        schema: table
+            .option(if is_mysql(table) { "database-name" } else { "schema-name" })
+            .unwrap_or("public")
+            .to_owned(),
         table: table.required("table-name")?.to_owned(),
         columns: Some(names(read)),
         identity: if table.primary_key.is_empty() { Identity::Row } else { Identity::Key(names(&table.primary_key)) },

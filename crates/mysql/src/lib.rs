@@ -1,0 +1,25 @@
+//! MySQL and MariaDB: [`MySqlCdc`] captures changes, [`ToMySql`] writes rows, and [`MySqlTable`] looks them up.
+
+#![forbid(unsafe_code)]
+#![deny(clippy::unwrap_used, clippy::expect_used)]
+
+mod binlog;
+mod capture;
+mod catalog;
+mod database;
+mod errors;
+mod literal;
+mod session;
+mod sink;
+mod table;
+#[cfg(test)]
+mod tests;
+mod tokens;
+mod write;
+
+pub use capture::MySqlCdc;
+pub use database::MySql;
+pub use sink::ToMySql;
+pub use table::MySqlTable;
+#[doc(hidden)]
+pub use write::Write;

@@ -1,0 +1,126 @@
+//! The sink and lookups.
+
+use super::*;
+use crate::ToMySql;
+use keystead_stream::{BatchId, ErrorKind, Result, Sink, Timestamp};
+
+fn id(number: u64) -> BatchId {
+    BatchId { pipeline: "p".into(), launch: 1, sink: "s".into(), partition: 0, number }
+}
+
+fn events(rows: &Value) -> Vec<(Timestamp, Value)> {
+    rows.as_array().unwrap().iter().map(|row| (Timestamp(0), row.clone())).collect()
+}
+
+fn publish(sink: &ToMySql<Value>, number: u64, rows: &Value) -> Result<()> {
+    sink.publish(&id(number), events(rows))
+}
+
+/// A row that has only its key is deleted.
+fn upserts(db: &Db) -> ToMySql<Value> {
+    ToMySql::new(db.table("t")).key(["id"]).delete_if(|row: &Value| row.as_object().unwrap().len() == 1)
+}
+
+fn rows(db: &Db) -> Vec<String> {
+    db.run("SELECT CONCAT(id, '=', n) FROM t ORDER BY id")
+}
+
+#[test]
+fn peers_that_publish_the_same_batches_insert_each_once() {
+    on_both(|db| {
+        db.run("CREATE TABLE t (id int, n int)");
+        std::thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(|| {
+                    let sink = ToMySql::new(db.table("t"));
+                    for number in [0, 1, 0, 2, 2] {
+                        while let Err(error) = publish(&sink, number, &json!([{"id": number, "n": 1}])) {
+                            assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+                        }
+                    }
+                });
+            }
+        });
+        assert_eq!(rows(db), ["0=1", "1=1", "2=1"]);
+    });
+}
+
+#[test]
+fn an_upsert_never_overwrites_a_row_with_another_key() {
+    on_both(|db| {
+        db.run(&format!("{TABLE}; ALTER TABLE t ADD UNIQUE (n)"));
+        let (sink, conflicting) = (upserts(db), json!([{"id": 3}, {"id": 4, "n": 1}]));
+        let errors = Vec::from_iter((0..8).map(|_| publish(&sink, 0, &conflicting).unwrap_err()));
+        assert_eq!([errors[6].kind(), errors[7].kind()], [ErrorKind::Unavailable, ErrorKind::Fatal], "{errors:?}");
+        assert_says(&errors[7], "another key");
+        assert_eq!(rows(db), ["1=1", "2=2"]);
+        publish(&sink, 0, &json!([{"id": 1}, {"id": 2}, {"id": 1, "n": 2}, {"id": 2, "n": 1}])).unwrap();
+        assert_eq!(rows(db), ["1=2", "2=1"]);
+    });
+}
+
+#[test]
+fn refused_rows_are_found_and_nothing_is_cut_to_fit() {
+    on_both(|db| {
+        db.run(
+            "CREATE TABLE t (id tinyint PRIMARY KEY AUTO_INCREMENT,
+             n varchar(2) CHARSET latin1 NOT NULL CHECK (n <> 'no'))",
+        );
+        let sink = upserts(db);
+        publish(&sink, 0, &json!([{"id": 0, "n": "a"}])).unwrap();
+        let values = json!([{"id": 0}, {"id": 1, "n": "long"}, {"id": 2, "n": "😀"}, {"id": 3, "n": "ok"},
+            {"id": 4, "n": null}, {"id": 500, "n": ""}, {"id": 6, "n": "no"}, {"id": 7}]);
+        for (batch, expected) in
+            [(values, &[1, 2, 4, 5, 6][..]), (json!([{"id": "zero"}, {"id": null, "n": ""}]), &[0, 1])]
+        {
+            assert_eq!(publish(&sink, 1, &batch).unwrap_err().kind(), ErrorKind::Fatal);
+            assert_eq!(
+                Vec::from_iter(sink.find_refused(&id(1), events(&batch)).unwrap().iter().map(|it| it.0)),
+                expected
+            );
+        }
+        assert_eq!(rows(db), ["0=a"]);
+    });
+}
+
+#[test]
+fn a_written_value_is_found_by_a_lookup() {
+    on_both(|db| {
+        db.run(
+            "CREATE TABLE t (id bigint unsigned PRIMARY KEY, n varchar(20) CHARSET latin1, f float,
+             d decimal(5, 2), b blob, flag bit, bits bit(16), at timestamp(3) NULL, day date,
+             j json, `a``?` enum('2', '1'))",
+        );
+        let row = json!({"id": u64::MAX, "n": "é'\\\0; --", "f": 1.1, "d": 1.25, "b": "\\x00ff", "flag": true,
+            "bits": "\\x0102", "at": "2024-01-31T08:15:00.500+00:00", "day": "2024-01-31",
+            "j": {"a": [1]}, "a`?": "1"});
+        publish(&upserts(db), 0, &json!([{"id": u64::MAX, "n": ""}, row, {"id": 0, "j": "plain", "b": [1]}])).unwrap();
+        assert_eq!(db.run("SELECT UNIX_TIMESTAMP(at) FROM t WHERE flag"), ["1706688900.500"]);
+        let table = db.table("t");
+        for (name, value) in row.as_object().unwrap().iter().filter(|(name, _)| *name != "j") {
+            assert_eq!(table.lookup(&json!({name: value})), Ok(vec![row.clone()]), "{name}");
+        }
+        for key in [
+            json!({"id": "zero"}),
+            json!({"id": u64::MAX - 1}),
+            json!({"n": 0}),
+            json!({"n": "😀"}),
+            json!({"n": null}),
+        ] {
+            assert_eq!(table.lookup::<Value>(&key), Ok(vec![]), "{key}");
+        }
+    });
+}
+
+#[test]
+fn a_table_that_cannot_be_written_exactly_once_is_refused() {
+    on_both(|db| {
+        db.run(&format!("{TABLE}; CREATE TABLE plain (id int) ENGINE = MyISAM"));
+        assert_says(&db.table("plain").check_writable(&[]).unwrap_err(), "InnoDB");
+        assert_says(&db.table("t").check_writable(&["n".into()]).unwrap_err(), "not unique");
+        let limited = MySqlTable::new(db.user(&["INSERT ON t"]), "t").unwrap();
+        assert_says(&limited.check_writable(&[]).unwrap_err(), "CREATE TABLE");
+        publish(&ToMySql::new(limited.at_least_once()), 0, &json!([{"id": 4, "n": 4}])).unwrap();
+        assert_eq!(rows(db).len(), 4);
+    });
+}

@@ -1,0 +1,117 @@
+//! The connector `jdbc`, for MySQL and MariaDB: lookups, and a sink that inserts or upserts exactly once.
+
+use super::jdbc::{Jdbc, USUAL_LINGER, column_names, key_encoder, style};
+use super::{Access, Connector, cdc, lookup_cache};
+use crate::data::Row;
+use crate::tables::formats::{Field, in_column, json_writer, located};
+use crate::tables::lookup::Lookup;
+use crate::tables::sink::{End, Mode, Target};
+use crate::tables::{Capabilities, Table};
+use keystead_cdc::change::Cell;
+use keystead_mysql::{MySql, MySqlTable, Write};
+use keystead_stream::engine::{Kind, Publisher, Record};
+use keystead_stream::{BatchId, Error, Result};
+use serde_json::value::RawValue;
+use std::sync::Arc;
+
+const DRIVERS: [&str; 3] = ["com.mysql.cj.jdbc.Driver", "com.mysql.jdbc.Driver", "org.mariadb.jdbc.Driver"];
+
+pub(super) fn is_chosen(table: &Table) -> bool {
+    let url = table.option("url").unwrap_or_default();
+    table.connector() == "jdbc" && (url.starts_with("jdbc:mysql:") || url.starts_with("jdbc:mariadb:"))
+}
+
+fn remote(table: &Table) -> Result<MySqlTable> {
+    let invalid = |error: Error| table.invalid(error.cause()).with_remedy(error.remedy());
+    let mut server = MySql::new(table.required("url")?).map_err(invalid)?;
+    server = table.option("username").into_iter().fold(server, MySql::user);
+    server = table.option("password").into_iter().fold(server, MySql::password);
+    let remote = MySqlTable::new(server, table.required("table-name")?).map_err(invalid)?;
+    let guarantee = table.choice("sink.delivery-guarantee", &["exactly-once", "at-least-once"])?;
+    Ok(if guarantee == Some("at-least-once") { remote.at_least_once() } else { remote })
+}
+
+pub(super) struct MySqlJdbc;
+
+impl Connector for MySqlJdbc {
+    fn options(&self, table: &Table) -> Result<Vec<String>> {
+        Jdbc.options(table)
+    }
+
+    fn capabilities(&self, table: &Table) -> Result<Capabilities> {
+        table.choice("driver", &DRIVERS)?;
+        lookup_cache::check(table)?;
+        self.target(table)?;
+        Ok(Capabilities {
+            lookup: true,
+            insert: true,
+            accepts_updates: !table.primary_key.is_empty(),
+            ..Capabilities::default()
+        })
+    }
+
+    fn target(&self, table: &Table) -> Result<Target> {
+        let (remote, all, key) = (remote(table)?, table.written(), column_names(table, &table.primary_key));
+        let mode = match key.is_empty() {
+            true => Mode::Changes,
+            false => Mode::Upserts(key_encoder(table, table.primary_key.iter().map(|at| (*at, *at)))),
+        };
+        let linger = table.duration("sink.buffer-flush.interval")?.unwrap_or(USUAL_LINGER);
+        let (label, encode) =
+            (remote.to_string(), json_writer::encoder(&Field::list(table, all.clone(), &all), style()));
+        Ok(Target { label, mode, encode, end: End::Publish { publisher: Arc::new(Writer { remote, key }), linger } })
+    }
+
+    fn lookup(&self, table: &Table, keys: &[(usize, usize)]) -> Result<Lookup> {
+        if keys.is_empty() {
+            return Err(table.invalid("a lookup needs a key").with_remedy("compare one of its columns with `=` in ON"));
+        }
+        let (remote, write_key) = (remote(table)?, key_encoder(table, keys.iter().copied()));
+        let key = column_names(table, &Vec::from_iter(keys.iter().map(|(_, column)| *column)));
+        let (names, declared) = (column_names(table, &table.written()), table.physical().to_vec());
+        let fetch = move |values: &[u8]| -> Result<Vec<Row>> {
+            // A key that could not be written is not valid JSON, and matches no row.
+            let Ok(values) = serde_json::from_slice::<Vec<&RawValue>>(values) else { return Ok(Vec::new()) };
+            let (columns, rows) = remote.find(Some(&names), &key, &values)?;
+            let value = |(at, cell): (usize, &Cell)| match cdc::rows::value(cell, &columns[at], &declared[at]) {
+                Ok(value) => Ok(value.unwrap_or_default()),
+                Err(error) => Err(located(in_column(error, &names[at]), &remote.to_string())),
+            };
+            rows.iter().map(|row| row.iter().enumerate().map(value).collect()).collect()
+        };
+        let key = Arc::new(move |row: &[_], out: &mut _| drop(write_key(row, out)));
+        Ok(Lookup { compares_text: true, key, find: lookup_cache::cached(table, fetch)? })
+    }
+
+    fn orders_keys(&self) -> bool {
+        true
+    }
+
+    fn probe(&self, table: &Table, access: Access) -> Result<()> {
+        let remote = remote(table)?;
+        remote.check(&column_names(table, &table.written()))?;
+        if access == Access::Write { remote.check_writable(&column_names(table, &table.primary_key)) } else { Ok(()) }
+    }
+}
+
+struct Writer {
+    remote: MySqlTable,
+    key: Vec<String>,
+}
+
+impl Publisher for Writer {
+    fn publish(&self, id: &BatchId, records: &[Record<'_>]) -> Result<()> {
+        self.remote.publish(id, &self.key, &writes(records)?)
+    }
+
+    fn find_refused(&self, id: &BatchId, records: &[Record<'_>]) -> Result<Vec<(usize, Error)>> {
+        self.remote.find_refused(id, &self.key, &writes(records)?)
+    }
+}
+
+fn writes(records: &[Record<'_>]) -> Result<Vec<Write>> {
+    records
+        .iter()
+        .map(|it| Ok(Write { row: str::from_utf8(it.payload)?.to_owned(), deletes: it.kind == Kind::Delete }))
+        .collect()
+}

@@ -53,6 +53,14 @@ struct Postgres;
 #[doc = include_str!("../docs/POSTGRES-CDC.md")]
 struct PostgresCdc;
 
+#[cfg(feature = "mysql")]
+#[doc = include_str!("../docs/MYSQL.md")]
+struct Mysql;
+
+#[cfg(feature = "mysql")]
+#[doc = include_str!("../docs/MYSQL-CDC.md")]
+struct MysqlCdc;
+
 #[cfg(all(feature = "schemas", feature = "kafka"))]
 #[doc = include_str!("../docs/AVRO.md")]
 struct Avro;

@@ -95,12 +95,7 @@ impl Connector for PostgresCdc {
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {
         table.choice("changelog-mode", &["all", "upsert"])?;
         settings(table)?;
-        super::capture(table, &[])?;
-        if table.primary_key.is_empty() && table.metadata.iter().any(|(key, _)| key == super::COMMIT_TIME) {
-            let cause = "without a key, the 'op_ts' of a deleted row is not known";
-            return Err(table.invalid(cause).with_remedy("declare a PRIMARY KEY, or remove that column"));
-        }
-        Ok(Capabilities { scan: true, updating: true, ..Capabilities::default() })
+        super::capabilities(table)
     }
 
     fn metadata(&self) -> Vec<Metadata> {

@@ -8,8 +8,9 @@ use keystead_connectors::{Allowlist, store::hide};
 use keystead_stream::{Error, ErrorKind, Result};
 use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::time::Duration;
 use url::Url;
 
@@ -107,7 +108,9 @@ impl Client {
     pub(crate) fn commit(&mut self, request: &Value) -> Result<Option<Response>> {
         let response = self.call(self.in_namespace(&["tables", &self.table.name])?, Some(request))?;
         // A gateway's page with the status 200 must not pass for a commit.
-        let is_made = response.status == 200 && response.body.trim_ascii_start().starts_with(b"{");
+        let is_made = response.status == 200
+            && serde_json::from_slice::<HashMap<String, IgnoredAny>>(&response.body)
+                .is_ok_and(|it| it.contains_key("metadata"));
         Ok((!is_made).then_some(response))
     }
 

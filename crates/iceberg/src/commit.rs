@@ -58,9 +58,7 @@ impl Session {
     }
 
     /// Commits batches as one snapshot. The result is that of all batches that have no outcome of their own by then.
-    pub(crate) fn commit(&mut self, batches: &[Arc<Batch>]) -> Result<()> {
-        // A table that vanishes later has taken rows with it, which must not go unnoticed.
-        let mut table = self.load(batches.iter().all(|it| it.id.number == 0))?;
+    pub(crate) fn commit(&mut self, mut table: TableMetadata, batches: &[Arc<Batch>]) -> Result<()> {
         let mut kept: Option<(Vec<BatchId>, Draft)> = None;
         for attempt in 0..ATTEMPTS {
             let mut due = unwritten(&table, batches)?;

@@ -2,13 +2,13 @@
 
 use crate::arrays::{array, structs};
 use crate::layout::{Fitted, Layout};
-use crate::literals::DAY_MICROS;
-use crate::unsupported;
+use crate::literals::{DAY_MICROS, find};
 use crate::warehouse::Warehouse;
+use crate::{unsupported, uuids};
 use iceberg::arrow::{arrow_primitive_to_literal, schema_to_arrow_schema, type_to_arrow_type};
 use iceberg::spec::{
-    DataContentType, DataFile, Literal, PartitionField, PrimitiveLiteral, Schema, SchemaRef, Struct, StructType,
-    TableMetadata, Transform, Type,
+    DataContentType, DataFile, Datum, Literal, PartitionField, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef,
+    Struct, TableMetadata, Transform,
 };
 use iceberg::transform::create_transform_function;
 use iceberg::writer::file_writer::{FileWriter, FileWriterBuilder, ParquetWriterBuilder};
@@ -41,15 +41,20 @@ pub(crate) fn write(
             .then(|| Vec::from_iter(schema.as_struct().fields().iter().map(|it| it.id)));
         for (partition, rows) in partitioned(layout.spec.fields(), schema, &rows).map_err(unsupported)? {
             let batch = structs(&rows, &fields).map_err(unsupported)?.into();
-            let written =
-                warehouse.write(&format!("{}/{}.parquet", folder(table), Uuid::new_v4()), async |output| {
-                    let mut writer = parquet.build(output).await?;
-                    writer.write(&batch).await?;
-                    writer.close().await
-                })?;
+            let location = format!("{}/{}.parquet", folder(table), Uuid::new_v4());
+            let (written, mut bytes) = Warehouse::encode(&location, async |output| {
+                let mut writer = parquet.build(output).await?;
+                writer.write(&batch).await?;
+                writer.close().await
+            })?;
+            uuids::mark(&mut bytes, schema).map_err(unsupported)?;
+            let size = bytes.len() as u64;
+            warehouse.put(&location, bytes)?;
             for mut file in written {
-                file.content(content).equality_ids(ids.clone());
+                file.content(content).equality_ids(ids.clone()).file_size_in_bytes(size);
                 file.partition(partition.clone()).partition_spec_id(layout.spec.spec_id());
+                let full = file.build().map_err(unsupported)?;
+                file.lower_bounds(portable(full.lower_bounds())).upper_bounds(portable(full.upper_bounds()));
                 files.push(file.build().map_err(unsupported)?);
             }
         }
@@ -60,6 +65,11 @@ pub(crate) fn write(
         add(key, DataContentType::EqualityDeletes, last.iter().rev().filter_map(|it| it.key.as_ref()).collect())?;
     }
     Ok(files)
+}
+
+/// Java orders uuids as signed numbers, unlike Parquet. With their bounds it would skip rows and deletes.
+fn portable(bounds: &HashMap<i32, Datum>) -> HashMap<i32, Datum> {
+    bounds.iter().filter(|(_, it)| *it.data_type() != PrimitiveType::Uuid).map(|(id, it)| (*id, it.clone())).collect()
 }
 
 fn partitioned<'a>(
@@ -87,17 +97,20 @@ fn transformed(field: &PartitionField, schema: &Schema, rows: &[&Struct]) -> ice
         (Transform::Void, _) | (_, None) => Ok(vec![None; rows.len()]),
         (Transform::Identity, _) => Ok(values.map(|value| value.cloned()).collect()),
         (Transform::Day, _) => Ok(values.map(|value| value.map(day)).collect()),
+        // The library does not truncate its own Arrow type for these.
+        (Transform::Truncate(width), Some(source)) if *source.field_type == PrimitiveType::Binary.into() => {
+            let start = |value: &Literal| match value {
+                Literal::Primitive(PrimitiveLiteral::Binary(it)) => {
+                    Literal::binary(it.iter().copied().take(width as usize))
+                }
+                other => other.clone(),
+            };
+            Ok(values.map(|value| value.map(start)).collect())
+        }
         (transform, Some(source)) => {
             let input = array(&Vec::from_iter(values), &type_to_arrow_type(&source.field_type)?)?;
             let output = create_transform_function(&transform)?.transform(input)?;
             arrow_primitive_to_literal(&output, &transform.result_type(&source.field_type)?)
         }
     }
-}
-
-fn find<'a>(row: &'a Struct, ty: &StructType, id: i32) -> Option<&'a Literal> {
-    ty.fields().iter().zip(row.iter()).find_map(|(field, value)| match (&*field.field_type, value?) {
-        (Type::Struct(ty), Literal::Struct(row)) => find(row, ty, id),
-        (_, value) => (field.id == id).then_some(value),
-    })
 }

@@ -1,12 +1,13 @@
 //! One version of a table's columns, key and partitioning, and the rows that changes come to under it.
 
-use crate::literals::fit;
+use crate::literals::{find, fit};
 use crate::{RowChange, fatal, unsupported};
 use iceberg::spec::{
-    FormatVersion, NestedField, PartitionSpecRef, PrimitiveType, Schema, SchemaRef, Struct, TableMetadata, Transform,
+    FormatVersion, Literal, NestedField, PartitionSpecRef, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef, Struct,
+    TableMetadata, Transform, Type,
 };
 use keystead_connectors::connector_support::quoted;
-use keystead_stream::Result;
+use keystead_stream::{Error, ErrorKind, Result};
 
 #[derive(PartialEq)]
 pub(crate) struct Layout {
@@ -44,8 +45,16 @@ impl Layout {
             let cause = format!("the partition field {} cannot be written", quoted(&field.name));
             return Err(fatal(cause, "name it with a letter, and then letters, digits and _"));
         }
-        // The library gives these the wrong Avro type.
         let partition = spec.partition_type(&schema).map_err(unsupported)?;
+        // The library would define one Avro name twice, and Java could then not read the table.
+        for (at, ty) in partition.fields().iter().map(|it| &*it.field_type).enumerate() {
+            if matches!(ty, Type::Primitive(PrimitiveType::Decimal { .. } | PrimitiveType::Fixed(_)))
+                && partition.fields()[..at].iter().any(|it| *it.field_type == *ty)
+            {
+                return Err(fatal(format!("two partition fields have the type {ty}"), "use bucket[N] for one of them"));
+            }
+        }
+        // The library gives these the wrong Avro type.
         if partition.fields().iter().any(|it| *it.field_type == PrimitiveType::Uuid.into()) {
             return Err(fatal("the table is partitioned by the value of a uuid", "partition it by bucket[N]"));
         } else if key.is_empty() {
@@ -77,14 +86,40 @@ impl Layout {
         }
     }
 
+    /// Refuses a number that `truncate` takes below the range of its type.
+    fn with_partition(&self, row: Struct, schema: &Schema) -> Result<Struct> {
+        for field in self.spec.fields() {
+            let Transform::Truncate(width @ 1..) = field.transform else { continue };
+            let Some(Literal::Primitive(value)) = find(&row, schema.as_struct(), field.source_id) else { continue };
+            let ty = schema.field_by_id(field.source_id).and_then(|it| it.field_type.as_primitive_type());
+            let (value, least): (i128, i128) = match (value, ty) {
+                (&PrimitiveLiteral::Int(it), _) => (it.into(), i32::MIN.into()),
+                (&PrimitiveLiteral::Long(it), _) => (it.into(), i64::MIN.into()),
+                (&PrimitiveLiteral::Int128(it), Some(PrimitiveType::Decimal { precision, .. })) => {
+                    (it, 1 - 10i128.saturating_pow(*precision))
+                }
+                _ => continue,
+            };
+            if value - value.rem_euclid(width.into()) < least {
+                let cause = format!("the value of the partition {} is out of range", quoted(&field.name));
+                return Err(Error::new(ErrorKind::BadInput, cause).with_remedy("correct or filter such rows"));
+            }
+        }
+        Ok(row)
+    }
+
     pub(crate) fn fit(&self, change: &RowChange) -> Result<Fitted> {
         let (RowChange::Write(values) | RowChange::Delete(values)) = change;
         let key = |key: &SchemaRef| {
             fit(values.0.iter().filter(|(name, _)| key.field_by_name(name).is_some()), key.as_struct())
+                .and_then(|it| self.with_partition(it, key))
         };
         let key = self.key.as_ref().map(key).transpose()?;
         match change {
-            RowChange::Write(_) => Ok(Fitted { key, row: Some(fit(&values.0, self.schema.as_struct())?) }),
+            RowChange::Write(_) => {
+                let row = self.with_partition(fit(&values.0, self.schema.as_struct())?, &self.schema)?;
+                Ok(Fitted { key, row: Some(row) })
+            }
             RowChange::Delete(_) if key.is_some() => Ok(Fitted { key, row: None }),
             RowChange::Delete(_) => Err(fatal("a row cannot be deleted without a key", "call IcebergTable::upsert")),
         }

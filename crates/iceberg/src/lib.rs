@@ -20,6 +20,7 @@ mod row;
 mod sink;
 #[cfg(test)]
 mod tests;
+mod uuids;
 mod warehouse;
 mod writer;
 

@@ -88,3 +88,11 @@ fn rescaled(digits: i128, from: u32, to: u32) -> Option<i128> {
     let factor = 10i128.checked_pow(from.abs_diff(to))?;
     if to >= from { digits.checked_mul(factor) } else { (digits % factor == 0).then(|| digits / factor) }
 }
+
+/// The value of the field with this id, also in nested structs.
+pub(crate) fn find<'a>(row: &'a Struct, ty: &StructType, id: i32) -> Option<&'a Literal> {
+    ty.fields().iter().zip(row.iter()).find_map(|(field, value)| match (&*field.field_type, value?) {
+        (Type::Struct(ty), Literal::Struct(row)) => find(row, ty, id),
+        (_, value) => (field.id == id).then_some(value),
+    })
+}

@@ -5,11 +5,12 @@ use crate::warehouse::Warehouse;
 use crate::{fatal, unsupported};
 use iceberg::spec::{
     DataContentType, DataFile, FormatVersion, Manifest, ManifestContentType, ManifestFile, ManifestList,
-    ManifestListWriter, ManifestWriter, ManifestWriterBuilder, SnapshotSummaryCollector, TableMetadata,
+    ManifestListWriter, ManifestWriter, ManifestWriterBuilder, PartitionSpec, SnapshotSummaryCollector, TableMetadata,
 };
 use keystead_stream::Result;
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::SystemTime;
 use uuid::Uuid;
 
@@ -57,10 +58,14 @@ impl Draft {
         files: Vec<DataFile>,
     ) -> Result<Draft> {
         let mut summary = SnapshotSummaryCollector::default();
-        files.iter().for_each(|file| summary.add_file(file, layout.schema.clone(), layout.spec.clone()));
+        // Given the real partitioning, the library prints each value, and panics at a timestamptz before 1970.
+        let unpartitioned = Arc::new(PartitionSpec::unpartition_spec());
+        files.iter().for_each(|file| summary.add_file(file, layout.schema.clone(), unpartitioned.clone()));
+        let partitions = files.iter().map(DataFile::partition).collect::<HashSet<_>>().len();
         let (data, deletes): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|it| it.content_type() == DataContentType::Data);
         let mut summary = summary.build();
+        summary.insert("changed-partition-count".into(), partitions.to_string());
         let operation = match (data.len(), deletes.len()) {
             (_, 0) => "append",
             (0, _) => "delete",

@@ -50,6 +50,10 @@ impl<T: 'static> Sink<T> for ToIceberg<T> {
     }
 
     fn find_refused(&self, id: &BatchId, events: Vec<(Timestamp, T)>) -> Result<Vec<(usize, Error)>> {
+        // Only a first batch creates the table, and none of its events may reach the writer.
+        if id.number == 0 {
+            self.writer.check()?;
+        }
         find_refused(&events, &self.encode, |changes| self.writer.find_refused(id, changes))
     }
 }

@@ -92,12 +92,20 @@ impl Warehouse {
         }
     }
 
-    /// Lets the library encode a file in memory, where it never waits, and stores it.
     pub(crate) fn write<T>(
         &self,
         location: &str,
         encode: impl AsyncFnOnce(OutputFile) -> iceberg::Result<T>,
     ) -> Result<T> {
+        let (description, bytes) = Self::encode(location, encode)?;
+        self.put(location, bytes).map(|()| description)
+    }
+
+    /// Lets the library encode a file in memory, where it never waits.
+    pub(crate) fn encode<T>(
+        location: &str,
+        encode: impl AsyncFnOnce(OutputFile) -> iceberg::Result<T>,
+    ) -> Result<(T, Vec<u8>)> {
         let memory = FileIO::new_with_memory();
         let mut encoding = Box::pin(async {
             let description = encode(memory.new_output(location)?).await?;
@@ -106,8 +114,11 @@ impl Warehouse {
         let Poll::Ready(encoded) = encoding.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
             return Err(unsupported("its encoder waits"));
         };
-        let (description, bytes) = encoded.map_err(unsupported)?;
-        self.on(location, |store, name| store.put(name, bytes)).map(|()| description)
+        encoded.map(|(description, bytes)| (description, bytes.into())).map_err(unsupported)
+    }
+
+    pub(crate) fn put(&self, location: &str, bytes: Vec<u8>) -> Result<()> {
+        self.on(location, |store, name| store.put(name, bytes.into()))
     }
 
     /// Deletes a file that no snapshot names. If that fails it is an orphan, which readers never see.

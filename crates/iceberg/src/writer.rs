@@ -4,11 +4,13 @@ use crate::commit::{Batch, Session, is_written};
 use crate::definition::example;
 use crate::layout::Layout;
 use crate::{IcebergTable, RowChange, catalog, data_files, manifests, unsupported};
+use iceberg::spec::TableMetadata;
 use keystead_stream::engine::contain;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ pub struct IcebergWriter {
     /// One for each thread in `publish`.
     waiting: Mutex<VecDeque<Arc<Batch>>>,
     session: Mutex<Option<Session>>,
+    has_seen_table: AtomicBool,
 }
 
 impl IcebergWriter {
@@ -30,13 +33,13 @@ impl IcebergWriter {
 
     /// Nothing is sent yet.
     pub fn new(table: IcebergTable) -> Self {
-        IcebergWriter { table, waiting: Mutex::default(), session: Mutex::default() }
+        IcebergWriter { table, waiting: Mutex::default(), session: Mutex::default(), has_seen_table: false.into() }
     }
 
     /// Creates the table if it is missing and has columns, and checks its columns, key and locations.
     pub fn check(&self) -> Result<()> {
         self.with(&mut self.session.lock(), |session| {
-            let table = session.load(true)?;
+            let table = self.load(session, true)?;
             let layout = Layout::of(&table, &self.table.key)?;
             session.warehouse.open(&data_files::folder(&table))?;
             session.warehouse.open(&manifests::folder(&table)?)?;
@@ -65,7 +68,10 @@ impl IcebergWriter {
             std::thread::sleep(GATHER);
             let batches: Vec<_> =
                 std::iter::from_fn(|| self.waiting.lock().pop_front()).take(MAX_BATCHES_PER_COMMIT).collect();
-            let outcome = self.with(&mut session, |session| session.commit(&batches));
+            let outcome = self.with(&mut session, |session| {
+                let table = self.load(session, batches.iter().all(|it| it.id.number == 0))?;
+                session.commit(table, &batches)
+            });
             batches.iter().for_each(|batch| drop(batch.outcome.set(outcome.clone())));
         }
     }
@@ -73,7 +79,7 @@ impl IcebergWriter {
     /// The changes with a value that its column cannot hold. See `Sink::find_refused`.
     pub fn find_refused(&self, id: &BatchId, changes: &[RowChange]) -> Result<Vec<(usize, Error)>> {
         self.with(&mut self.session.lock(), |session| {
-            let table = session.load(false)?;
+            let table = self.load(session, false)?;
             if is_written(&table, id)? {
                 return Ok(Vec::new());
             }
@@ -81,6 +87,13 @@ impl IcebergWriter {
             let errors = changes.iter().enumerate().filter_map(|(at, change)| Some((at, layout.fit(change).err()?)));
             errors.map(|(at, error)| if error.is_about_one_event() { Ok((at, error)) } else { Err(error) }).collect()
         })
+    }
+
+    /// A table that vanishes has taken rows with it, which must not go unnoticed. So it is created only at the start.
+    fn load(&self, session: &mut Session, is_first: bool) -> Result<TableMetadata> {
+        let table = session.load(is_first && !self.has_seen_table.load(Relaxed))?;
+        self.has_seen_table.store(true, Relaxed);
+        Ok(table)
     }
 
     /// After an error the next call starts a new session, since the catalogue's settings may have changed.

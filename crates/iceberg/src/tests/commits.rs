@@ -134,3 +134,40 @@ fn another_engine_may_create_fill_and_rewrite_the_table() {
     writer.publish(&id(0, 1), vec![write(1, "c")]).unwrap();
     assert_eq!(python(&table, "duck()"), "1,c 2,b");
 }
+
+#[test]
+fn json_that_is_not_a_table_does_not_pass_for_a_commit() {
+    let Some(table) = table() else { return };
+    let writer = disturbed(&table, |_| (200, r#"{"error": "down for maintenance"}"#.into()));
+    fails(writer.publish(&id(0, 0), vec![write(1, "a")]), ErrorKind::Unavailable, "maintenance");
+}
+
+#[test]
+fn the_first_batch_of_a_quiet_shard_does_not_create_a_dropped_table_again() {
+    let Some(table) = table() else { return };
+    let writer = IcebergWriter::new(table.clone());
+    writer.publish(&id(0, 0), vec![write(1, "a")]).unwrap();
+    python(&table, "table.catalog.drop_table(name)");
+    for shard in [1, 2] {
+        fails(writer.publish(&id(shard, 0), vec![write(2, "b")]), ErrorKind::Fatal, "does not exist");
+    }
+}
+
+#[test]
+fn upserts_replace_rows_that_another_engine_has_partitioned_also_after_a_rollback() {
+    let Some(table) = table() else { return };
+    let writer = IcebergWriter::new(table.clone().upsert(["id"]));
+    writer.check().unwrap();
+    let create = "table.catalog.drop_table(name); import pyarrow\n\
+        rows = pyarrow.table({'note': ['a', 'b', 'c'], 'id': [1, 2, 3]})\n\
+        table = table.catalog.create_table(name, rows.schema)\n\
+        table.update_spec().add_identity('id').commit(); table.append(rows)";
+    python(&table, create);
+    writer.publish(&id(0, 0), vec![write(1, "d")]).unwrap();
+    writer.publish(&id(0, 1), vec![write(2, "e")]).unwrap();
+    let change = "table.manage_snapshots().rollback_to_snapshot(table.current_snapshot().parent_snapshot_id).commit()\n\
+        table.update_spec().remove_field('id').commit()";
+    python(&table, change);
+    writer.publish(&id(0, 2), vec![write(3, "f")]).unwrap();
+    assert_eq!(python(&table, "duck('id, note')"), "1,d 2,b 3,f");
+}

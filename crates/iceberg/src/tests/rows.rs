@@ -92,6 +92,7 @@ fn definitions_that_cannot_work_are_refused() {
         (table().upsert(["f"]), "float"),
         (table().partition_by("i", "bucket[0]"), "no transform"),
         (table().partition_by("u", "identity"), "value of a uuid"),
+        (table().partition_by("n", "identity").partition_by("n", "truncate[5]"), "two partition fields"),
         (table().property("format-version", "3"), "format version 2"),
         (table().location("relative/dir"), "cannot be used"),
         (table().location("s3://bucket/dir?region=x"), "\"s3://bucket/dir\" cannot"),
@@ -118,4 +119,59 @@ fn stored_rows_keep_their_bytes() {
     assert_eq!(Row::decode(&bytes).unwrap(), row);
     bytes[0] = 2;
     fails(Row::decode(&bytes), ErrorKind::Fatal, "cannot be read");
+}
+
+#[test]
+fn events_that_cannot_be_encoded_are_refused_before_the_table_exists() {
+    for first in [&[-1][..], &[-1, 1]] {
+        let Some(table) = table() else { return };
+        let sink = ToIceberg::new(table, |it: &i64| match it {
+            0.. => Ok(write(*it, "")),
+            _ => Err(keystead_stream::Error::new(ErrorKind::BadInput, "negative")),
+        });
+        let events = Vec::from_iter(first.iter().map(|it| (Timestamp(0), *it)));
+        fails(sink.publish(&id(0, 0), events.clone()), ErrorKind::BadInput, "negative");
+        assert_eq!(sink.find_refused(&id(0, 0), events).unwrap().len(), 1);
+        sink.publish(&id(0, 1), vec![(Timestamp(0), 2)]).unwrap();
+    }
+}
+
+#[test]
+fn a_uuid_can_be_the_key_and_has_no_bounds() {
+    let Some(table) = table() else { return };
+    let table = table.create([Column::required("u", T::Uuid), Column::required("s", T::String)]).upsert(["u"]);
+    let row = |it: u8| Row::new().set("u", vec![it; 16]).set("s", if it < 255 { "a".into() } else { "z".repeat(99) });
+    let writer = IcebergWriter::new(table.clone());
+    for number in 0..2 {
+        writer.publish(&id(0, number), (0..=255).map(row).map(RowChange::Write).collect()).unwrap();
+    }
+    let read = "duck('count(*)', \"s > 'b'\")\n\
+        files = [it.data_file for m in table.current_snapshot().manifests(table.io)\n\
+        for it in m.fetch_manifest_entry(table.io)]\n\
+        print({id for it in files for id in [*it.lower_bounds, *it.upper_bounds]})\n\
+        print({len(table.io.new_input(it.file_path)) - it.file_size_in_bytes for it in files})";
+    assert_eq!(python(&table, read), "1\n{2}\n{0}");
+}
+
+#[test]
+fn bytes_are_truncated_and_an_instant_before_1970_is_a_partition() {
+    let Some(table) = table() else { return };
+    let table = table.create([Column::required("x", T::Binary), Column::required("tz", T::Timestamptz)]);
+    let writer = IcebergWriter::new(table.clone().partition_by("x", "truncate[1]").partition_by("tz", "identity"));
+    let row = |it: &str| RowChange::Write(Row::new().set("x", it.as_bytes()).set("tz", Timestamp(-1)));
+    writer.publish(&id(0, 0), ["", "ab", "ac"].map(row).into()).unwrap();
+    let read = "show(sorted((it.file.partition[0], it.file.partition[1]) for it in table.scan().plan_files()))\n\
+        print(table.current_snapshot().summary['changed-partition-count'])";
+    assert_eq!(python(&table, read), "b'',-1000 b'a',-1000\n2");
+}
+
+#[test]
+fn a_number_that_is_truncated_to_below_its_type_is_refused() {
+    for (ty, least) in [(T::Int, i32::MIN.into()), (T::Long, i64::MIN), (T::Decimal(2, 0), -99)] {
+        let Some(table) = table() else { return };
+        let writer = IcebergWriter::new(table.create([Column::required("n", ty)]).partition_by("n", "truncate[10]"));
+        let publish = |it: i64| writer.publish(&id(0, 0), vec![RowChange::Write(Row::new().set("n", it))]);
+        fails(publish(least), ErrorKind::BadInput, "partition");
+        publish(least + 9).unwrap();
+    }
 }

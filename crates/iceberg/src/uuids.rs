@@ -1,5 +1,5 @@
-//! Marks the uuids in a Parquet file, as Iceberg requires. The library writes them as plain bytes, and DuckDB then fails
-//! to apply deletes.
+//! Marks the uuids in a Parquet file, as Iceberg requires. The library writes them as plain bytes, and DuckDB then
+//! fails to apply deletes.
 
 use iceberg::spec::{NestedFieldRef, PrimitiveType, Schema};
 use parquet::basic::LogicalType;

@@ -156,10 +156,21 @@ pub(crate) struct Index {
     pub(crate) descends: bool,
 }
 
+/// How much of a value a column keeps.
+pub(crate) struct Size {
+    /// In characters, or the bytes of a binary string.
+    pub(crate) length: usize,
+    /// The digits of a fraction.
+    pub(crate) scale: Option<i64>,
+    pub(crate) is_padded: bool,
+}
+
 pub(crate) struct Schema {
     /// As in a statement.
     pub(crate) name: String,
     pub(crate) attributes: Vec<Attribute>,
+    /// By place.
+    pub(crate) sizes: BTreeMap<usize, Size>,
     pub(crate) unique: BTreeMap<String, Index>,
     pub(crate) is_innodb: bool,
     /// Neither a view nor a table that keeps old versions.
@@ -189,8 +200,13 @@ impl Schema {
         let statement = if is_view { String::new() } else { session.row(format!("SHOW CREATE TABLE {name}"))?.text(1) };
         let columns = session.rows(format!(
             "SELECT COLUMN_NAME, ORDINAL_POSITION - 1, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, \
-             EXTRA FROM information_schema.COLUMNS {filter} ORDER BY ORDINAL_POSITION"
+             EXTRA, CHARACTER_MAXIMUM_LENGTH, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION) \
+             FROM information_schema.COLUMNS {filter} ORDER BY ORDINAL_POSITION"
         ))?;
+        let size = |row: &Row| {
+            let is_padded = matches!(&*row.text(2), "char" | "binary");
+            Ok((row.number(1)?, Size { length: row.number(7).unwrap_or(0), scale: row.number(8).ok(), is_padded }))
+        };
         let mut unique = BTreeMap::<_, Index>::new();
         for part in session.rows(format!(
             "SELECT INDEX_NAME, COLUMN_NAME, SUB_PART, COLLATION FROM information_schema.STATISTICS {filter} \
@@ -204,6 +220,7 @@ impl Schema {
         Ok(Schema {
             name,
             attributes: columns.iter().map(|row| Attribute::of(row, &statement)).collect::<Result<_>>()?,
+            sizes: columns.iter().map(size).collect::<Result<_>>()?,
             unique,
             is_innodb: about.text(1) == "InnoDB",
             is_plain: about.text(0) == "BASE TABLE",

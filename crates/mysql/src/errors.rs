@@ -38,6 +38,8 @@ pub(crate) fn refused(error: &ServerError) -> Error {
     let cause = format!("MySQL reports {}: {}", error.code, printable(&error.message, 400));
     match error.code {
         1044 | 1045 | 1049 | 1698 | 1820 | 1862 => fatal(cause, CHECK_LOGIN),
+        // A locked account, also after failed logins.
+        3118 | 3955 | 4150 | 4151 if error.message.contains("locked") => fatal(cause, CHECK_LOGIN),
         // Too many connections, no space or memory, and a read-only server.
         1040 | 1203 | 1226 | 1021 | 1037 | 1041 | 1114 | 1135 | 1290 | 1792 | 1836 => unavailable(cause),
         // Locks, concurrent changes, failed commits, and sessions that were ended.

@@ -8,6 +8,7 @@ mod capture;
 mod catalog;
 mod database;
 mod errors;
+mod key;
 mod literal;
 mod session;
 mod sink;

@@ -40,11 +40,12 @@ pub(crate) fn of_json(value: &RawValue, column: &Attribute) -> Result<String> {
         None if string.is_none() => serde_json::from_str(json).ok(),
         None => None,
     };
-    let literal = match column.kind {
+    let literal = match &column.kind {
         _ if json == "null" => Some("NULL".to_owned()),
         Kind::Signed | Kind::Unsigned | Kind::Decimal | Kind::Double => numeric(),
         // A comparison needs the stored value, and the shortest text of the largest is out of range.
         Kind::Float => content.parse::<f32>().ok().and_then(|it| number(&format!("{:e}", f64::from(it)))),
+        Kind::Flag if matches!(content, "t" | "f") => Some((content == "t").to_string()),
         Kind::Flag | Kind::Bits => match binary() {
             Some(bits) => (bits.len() <= 8).then(|| crate::binlog::big_endian(&bits).to_string()),
             None => numeric(),
@@ -54,6 +55,7 @@ pub(crate) fn of_json(value: &RawValue, column: &Attribute) -> Result<String> {
             match chrono::DateTime::parse_from_rfc3339(content) {
                 Ok(instant) => Some(text(instant.naive_utc().to_string())),
                 Err(_) => {
+                    let content = content.strip_suffix("+00").unwrap_or(content);
                     let is_time =
                         content.contains(['-', ':']) && content.bytes().all(|it| b"0123456789-:. T".contains(&it));
                     (string.is_some() && is_time).then(|| text(content))
@@ -61,6 +63,10 @@ pub(crate) fn of_json(value: &RawValue, column: &Attribute) -> Result<String> {
             }
         }
         Kind::Json if serde_json::from_str::<&RawValue>(content).is_err() => Some(text(json)),
+        // The server would store the label with this number.
+        Kind::Enum(labels) | Kind::Set(labels) if content.trim().parse::<i128>().is_ok() => {
+            labels.iter().any(|label| label == content.trim_end()).then(|| text(content))
+        }
         _ => Some(text(content)),
     };
     literal.ok_or_else(|| Error::failed(format!("the column {} cannot hold {}", quoted(&column.name), quoted(content))))

@@ -1,6 +1,6 @@
 //! A table with its connections, and lookups in it.
 
-use crate::catalog::{Attribute, Schema, select_list};
+use crate::catalog::{Attribute, Kind, Schema, select_list};
 use crate::errors::{is_about_a_row, is_incomparable, refused};
 use crate::literal::{self, identifier};
 use crate::session::{Pool, Session};
@@ -84,7 +84,12 @@ impl MySqlTable {
             let wanted = columns.map_or_else(|| Ok(schema.attributes.clone()), |names| schema.named(names))?;
             let mut query = format!("SELECT {} FROM {} WHERE true", select_list(&wanted), schema.name);
             for (name, value) in key.iter().zip(values) {
-                let Ok(value) = literal::of_json(value, schema.attribute(name)?) else { return Ok(Default::default()) };
+                let column = schema.attribute(name)?;
+                let Ok(mut value) = literal::of_json(value, column) else { return Ok(Default::default()) };
+                // MySQL would compare a document with a JSON string. In MariaDB it is text, with a character set.
+                if column.kind == Kind::Json && column.charset.is_empty() {
+                    value = format!("CAST({value} AS JSON)");
+                }
                 query += &format!(" AND {} = {value}", identifier(name));
             }
             let rows = match session.attempt(format!("{query} LIMIT {}", MAX_FOUND + 1))? {

@@ -3,12 +3,12 @@
 //! The writer's row of positions is locked first: of two peers with one batch, the later waits and finds it written.
 //! Changes that fail together are applied in halves, which keeps their order and finds those that the server refuses.
 
-use crate::MySqlTable;
 use crate::catalog::{Index, Schema};
 use crate::errors::{CORRECT_ROW, fatal, is_about_a_row, refused, unavailable};
 use crate::literal::{self, identifier};
 use crate::session::Session;
 use crate::table::Members;
+use crate::{MySqlTable, key};
 use keystead_connectors::connector_support::quoted;
 use keystead_stream::{BatchId, Error, Result};
 use mysql_async::ServerError;
@@ -165,7 +165,7 @@ impl Change {
         let equality = |name: &String| {
             let value = members.get(name).filter(|value| value.get() != "null");
             let value = value.ok_or_else(|| Error::failed(format!("the key's column {} is NULL", quoted(name))))?;
-            Ok(format!("{} = {}", identifier(name), literal::of_json(value, schema.attribute(name)?)?))
+            key::condition(schema, name, value, write.deletes)
         };
         let key = key.iter().map(equality).collect::<Result<Vec<_>>>()?.join(" AND ");
         if write.deletes {
@@ -226,10 +226,11 @@ impl Batch<'_> {
             refused.retain(|(_, it)| !it.is_conflict);
             return Ok(refused);
         }
-        // Rows that swap values need their deletes after all.
+        // A later change may have removed a conflict. Rows that swap values need their deletes after all.
         let conflicting = Vec::from_iter(refused.iter().map(|(at, _)| *at));
         let deletes = Vec::from_iter(left_out.into_iter().filter(|at| conflicting.contains(&last(*at))));
-        if !deletes.is_empty()
+        if has_key
+            && !conflicting.is_empty()
             && refused.len() < MAX_REFUSED
             && self.attempt(&[deletes, conflicting].concat())?.is_none()
         {
@@ -266,20 +267,21 @@ impl Batch<'_> {
         let rows = Vec::from_iter(run.iter().flat_map(|it| &it.row).map(|(_, values)| &**values)).join("), (");
         let insert = format!("INSERT INTO {table} ({names}) VALUES ({rows})");
         let Some(first) = self.key.first().map(|name| identifier(name)) else { return insert };
-        let pairs = |names: &[String], operator| {
-            Vec::from_iter(names.iter().map(|name| format!("{0} {operator} VALUES({0})", identifier(name))))
-        };
+        let is_same = Vec::from_iter(self.key.iter().map(|name| key::is_unchanged(self.schema, name))).join(" AND ");
+        let updates = Vec::from_iter(columns.iter().map(|name| format!("{0} = VALUES({0})", identifier(name))));
         // The clause applies to every unique index. An overflow stops it from overwriting a row with another key.
-        let guard =
-            format!("{first} = IF({} + (NOT ({})), {first}, {first})", u64::MAX, pairs(self.key, "<=>").join(" AND "));
-        format!("{insert} ON DUPLICATE KEY UPDATE {guard}, {}", pairs(columns, "=").join(", "))
+        let guard = format!("{first} = IF({} + (NOT ({is_same})), {first}, {first})", u64::MAX);
+        format!("{insert} ON DUPLICATE KEY UPDATE {guard}, {}", updates.join(", "))
     }
 }
 
 fn refusal(error: &ServerError) -> Refusal {
     if error.code == OVERFLOW && error.message.contains(&u64::MAX.to_string()) {
         return Refusal {
-            error: Error::failed("a row with another key has the same value in a unique index"),
+            error: Error::failed(
+                "a row with another key has the same value in a unique index, or one that the collation takes as \
+                 the same; keys that differ in case, accents or trailing spaces need a binary collation without padding",
+            ),
             is_conflict: true,
         };
     }

@@ -118,7 +118,9 @@ impl Layout {
                     Text::of(raw, &attribute.charset).resolve(pool).map(|it| String::from_utf8_lossy(&it).into_owned())
                 };
                 *labels = logged.iter().map(label).collect::<Result<_, _>>().map_err(Unread::Failed)?;
-            } else if labels.iter().any(|label| label.contains('?')) {
+            } else if !matches!(&*attribute.charset, "ascii" | "latin1" | "utf8" | "utf8mb3")
+                && labels.iter().any(|label| label.contains('?'))
+            {
                 // That is how the catalogue shows a character of four bytes.
                 return Err(Unread::Because("an ENUM or SET whose labels need binlog_row_metadata = FULL"));
             }

@@ -173,7 +173,8 @@ impl Storage {
             (Storage::Enum(_), Kind::Enum(labels)) => labels.get(number() as usize - 1)?.clone(),
             (Storage::Set(_), Kind::Set(labels)) => {
                 let members = (0..64).filter(|at| number() >> at & 1 == 1).map(|at| labels.get(at).map(String::as_str));
-                members.collect::<Option<Vec<_>>>()?.join(",")
+                // The server writes no comma after an empty first member.
+                members.skip_while(|it| *it == Some("")).collect::<Option<Vec<_>>>()?.join(",")
             }
             (Storage::Json { .. }, Kind::Json) => json::text(raw)?,
             (Storage::Fixed(_) | Storage::Variable { .. }, Kind::Text | Kind::Json) => {

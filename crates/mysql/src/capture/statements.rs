@@ -6,8 +6,7 @@ use crate::catalog::has_cascades;
 use crate::tokens::{self, Token, contains, skip, table_name};
 
 /// The first words of statements that change no rows of a table, unless [`Subject::judge`] finds otherwise.
-const HARMLESS: &str =
-    "CREATE|ALTER|DROP|RENAME|GRANT|REVOKE|SET|FLUSH|ANALYZE|OPTIMIZE|SAVEPOINT|RELEASE|INSTALL|UNINSTALL";
+const HARMLESS: &str = "CREATE|ALTER|DROP|RENAME|GRANT|REVOKE|SET|FLUSH|OPTIMIZE|SAVEPOINT|RELEASE|INSTALL|UNINSTALL";
 const HARMLESS_CLAUSES: &str = "ALTER|ALGORITHM|LOCK|COMMENT|AUTO_INCREMENT|FORCE|ROW_FORMAT|KEY_BLOCK_SIZE|\
     ENGINE|DEFAULT|CHARACTER|CHARSET|COLLATE|ENABLE|DISABLE|STATS_PERSISTENT|STATS_AUTO_RECALC|\
     STATS_SAMPLE_PAGES|ANALYZE|OPTIMIZE|REBUILD|COALESCE|REMOVE|PARTITION";
@@ -77,7 +76,11 @@ impl Subject<'_> {
             if is_next(rest) { self.alteration(rest) } else { rewrites_if(contains(rest, "TABLE") && is_among(rest)) }
         } else if ["DROP|RENAME TABLE|TABLES", "REPAIR", "ALTER IGNORE|ONLINE"].iter().any(|start| skip(rest, start)) {
             rewrites_if(is_among(rest))
-        } else if rest.is_empty() || skip(rest, HARMLESS) || is_housekeeping(rest, database) {
+        } else if rest.is_empty()
+            || skip(rest, HARMLESS)
+            || skip(rest, "ANALYZE TABLE|TABLES")
+            || is_housekeeping(rest, database)
+        {
             Verdict::Harmless
         } else {
             Verdict::Writes
@@ -190,6 +193,8 @@ mod tests {
                 Verdict::Writes,
                 "UPDATE u SET n = 1; SELECT f(); UPDATE mysql.beat, t SET n = 1; WITH a AS (SELECT 1) DELETE FROM t",
             ),
+            (Verdict::Writes, "ANALYZE DELETE FROM t; ANALYZE FORMAT = JSON UPDATE t SET n = 1"),
+            (Verdict::Harmless, "ANALYZE TABLE t; ANALYZE TABLES t, u"),
         ] {
             for text in statements.split(';') {
                 let statement = Statement { database: "d".into(), text: text.into(), is_doubtful: false };

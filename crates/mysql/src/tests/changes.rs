@@ -2,6 +2,8 @@
 
 use super::*;
 use keystead_cdc::change::Operation;
+use keystead_cdc::{Change, FromCdc};
+use keystead_stream::{Next, Source, Timestamp};
 use std::sync::Arc;
 
 /// Runs statements with random numbers for `$a` and `$b`, on three connections, while it does some work.
@@ -191,5 +193,35 @@ fn a_row_that_is_too_large_for_a_page_is_a_bad_item() {
         follower.until(|it| it.number == 3);
         assert!(follower.items[0].as_ref().is_err_and(|it| it.contains("900 KiB") && it.ends_with(r#"{"id":1}"#)));
         assert!(follower.items[2].as_ref().is_ok_and(|it| matches!(it.operation, Operation::Update(..))));
+    });
+}
+
+#[test]
+fn the_typed_source_needs_only_the_documented_grants_and_resumes_at_its_checkpoint() {
+    on_both(|db| {
+        db.run(TABLE);
+        let user = db.user(&["SELECT ON t", "REPLICATION SLAVE, REPLICATION CLIENT ON *.*"]);
+        let source = FromCdc::new(MySqlCdc::new(user)).table(DATABASE, "t", &["n"], |it: Change<Value, Value>| it);
+        source.check().unwrap();
+        let read = |checkpoint: Option<&[u8]>, count| {
+            let mut reader = source.open(0, checkpoint).unwrap();
+            let changes = (0..30_000).filter_map(|_| {
+                std::thread::sleep(std::time::Duration::from_millis(2));
+                if let Next::Event(change) = reader.next(Timestamp(0)).unwrap() { Some(change) } else { None }
+            });
+            (Vec::from_iter(changes.take(count)), reader.checkpoint().unwrap())
+        };
+        let (row, (copied, checkpoint)) = (|id: i32, n: i32| json!({"id": id, "n": n}), read(None, 2));
+        assert_eq!(copied, [row(1, 1), row(2, 2)].map(Change::Insert));
+        db.run("UPDATE t SET n = 9 WHERE id = 3; DELETE FROM t WHERE id = 1; TRUNCATE t");
+        assert_eq!(
+            read(Some(&checkpoint), 4).0,
+            [
+                Change::Insert(row(3, 3)),
+                Change::Update(row(3, 3), row(3, 9)),
+                Change::Delete(row(1, 1)),
+                Change::Truncate
+            ]
+        );
     });
 }

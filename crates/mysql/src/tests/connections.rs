@@ -56,3 +56,12 @@ fn tls_is_preferred_and_verified_on_request() {
         }
     });
 }
+
+#[test]
+fn a_locked_account_is_a_refused_login() {
+    on_both(|db| {
+        let user = db.user(&["SELECT ON *"]);
+        db.run("ALTER USER limited ACCOUNT LOCK");
+        assert_eq!(Session::open(&user).err().unwrap().remedy(), crate::errors::CHECK_LOGIN);
+    });
+}

@@ -97,3 +97,25 @@ fn hidden_and_unused_columns_are_passed_over() {
         follower.sees(db, "INSERT INTO t (id, j) VALUES (1, '[1]'); UPDATE t SET j = '[2, 3]', n = 1");
     });
 }
+
+#[test]
+fn implicit_and_empty_values_are_logged_as_they_are_copied() {
+    on_both(|db| {
+        db.run(&format!(
+            "{TABLE}; SET sql_mode = ''; ALTER TABLE t ADD j {} NOT NULL, ADD c char(4) DEFAULT 'a',
+             ADD d double(9, 2) DEFAULT 1.1, ADD s set('', 'a', 'b'); UPDATE t SET s = 2 * id + 1",
+            db.pick("text", "json")
+        ));
+        let mut follower = Follower::new(db.settings(), &["t"], &[]);
+        follower.catch_up(db);
+        follower.sees(db, "SET sql_mode = 'PAD_CHAR_TO_FULL_LENGTH'; UPDATE t SET n = 9");
+    });
+}
+
+#[test]
+fn a_question_mark_in_a_label_needs_no_metadata_if_it_can_stand_for_nothing_else() {
+    on_both(|db| {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, n enum('y', '?') CHARSET utf8mb3)");
+        db.follow(db.settings()).sees(db, "SET GLOBAL binlog_row_metadata = DEFAULT; INSERT INTO t VALUES (1, '?')");
+    });
+}

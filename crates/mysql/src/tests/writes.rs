@@ -124,3 +124,80 @@ fn a_table_that_cannot_be_written_exactly_once_is_refused() {
         assert_eq!(rows(db).len(), 4);
     });
 }
+
+#[test]
+fn keys_that_only_a_collation_makes_equal_never_overwrite_or_delete_each_other() {
+    on_both(|db| {
+        for (ty, key, other) in [
+            ("varchar(9)", "a", "A"),
+            ("varchar(9) COLLATE utf8mb4_bin", "a", "a "),
+            ("char(3) CHARSET latin1", "é  ", "E"),
+        ] {
+            db.run(&format!(
+                "DROP TABLE IF EXISTS t, keystead_sink_positions; CREATE TABLE t (id {ty} PRIMARY KEY, n int)"
+            ));
+            let (sink, conflicting) = (upserts(db), json!([{"id": other, "n": 3}]));
+            publish(&sink, 0, &json!([{"id": key, "n": 1}, {"id": key, "n": 2}, {"id": other}])).unwrap();
+            assert_eq!(rows(db), [format!("{}=2", key.trim())]);
+            assert_says(&publish(&sink, 1, &conflicting).unwrap_err(), "collation");
+            // A key that changes its case is a delete and an upsert, which may arrive in either order.
+            publish(&sink, 1, &json!([{"id": key}])).unwrap();
+            publish(&sink, 2, &conflicting).unwrap();
+            assert_eq!(rows(db), [format!("{other}=3")]);
+        }
+    });
+}
+
+#[test]
+fn a_key_that_would_be_stored_as_another_is_refused_and_deletes_nothing() {
+    on_both(|db| {
+        for (ty, key, other) in [
+            ("datetime", json!("2024-01-31 01:02:03.000"), json!("2024-01-31 01:02:03.250")),
+            ("timestamp(1)", json!("2024-01-31T01:02:03.2Z"), json!("2024-01-31T01:02:03.21Z")),
+            ("date", json!("2024-01-31 00:00:00"), json!("2024-01-31 01:00:00")),
+            ("int", json!(1.0), json!(1.25)),
+            ("decimal(9, 7)", json!(1e-7), json!(1.2e-7)),
+            ("varchar(2)", json!("ab"), json!("ab ")),
+            ("enum('a', 'b')", json!("a"), json!("A")),
+        ] {
+            db.run(&format!(
+                "DROP TABLE IF EXISTS t, keystead_sink_positions; CREATE TABLE t (id {ty} PRIMARY KEY, n int)"
+            ));
+            let sink = upserts(db);
+            publish(&sink, 0, &json!([{"id": key, "n": 1}, {"id": other}])).unwrap();
+            assert_says(&publish(&sink, 1, &json!([{"id": other, "n": 2}])).expect_err(ty), "exactly");
+            assert_eq!(db.run("SELECT n FROM t"), ["1"], "{ty}");
+            publish(&sink, 1, &json!([{"id": key}])).unwrap();
+            assert!(rows(db).is_empty(), "{ty}");
+        }
+    });
+}
+
+#[test]
+fn digits_are_not_taken_as_the_number_of_a_label() {
+    on_both(|db| {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, n enum('5', '10'), s set('a', 'b'))");
+        let batch = json!([{"id": 1, "n": "2"}, {"id": 2, "n": 5, "s": "a,b"}, {"id": 3, "s": "3"}]);
+        let refused = upserts(db).find_refused(&id(0), events(&batch)).unwrap();
+        assert_eq!(Vec::from_iter(refused.iter().map(|it| it.0)), [0, 2]);
+    });
+}
+
+#[test]
+fn the_captured_text_of_a_value_finds_its_row() {
+    on_both(|db| {
+        db.run("CREATE TABLE t (at timestamp NULL, flag bit, j json); INSERT INTO t VALUES ('2024-01-31', 1, '[1]')");
+        let keys = [json!({"at": "2024-01-31 00:00:00+00"}), json!({"flag": "t"}), json!({"j": "[1]"})];
+        assert_eq!(keys.map(|key| db.table("t").lookup::<Value>(&key).unwrap().len()), [1; 3]);
+    });
+}
+
+#[test]
+fn a_conflict_that_its_own_batch_makes_and_removes_is_not_refused() {
+    on_both(|db| {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, n int UNIQUE)");
+        let (sink, batch) = (upserts(db), json!([{"id": 1, "n": 1}, {"id": 2, "n": 1}, {"id": 1}]));
+        assert!((0..8).any(|_| publish(&sink, 0, &batch).is_ok()));
+        assert_eq!(rows(db), ["2=1"]);
+    });
+}

@@ -38,7 +38,7 @@ impl Postgres {
         let wrong = |cause: String| invalid(cause).with_remedy("write it like postgresql://host:5432/database");
         let url = url.strip_prefix("jdbc:").unwrap_or(url);
         if !url.starts_with("postgresql://") && !url.starts_with("postgres://") {
-            return Err(wrong("the URL is not one of PostgreSQL, the only database that is supported".to_owned()));
+            return Err(wrong("the URL is not one of PostgreSQL".to_owned()));
         }
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         let Parameters { libpq, mode, authorities, schema, name } = Parameters::parse(query)?;

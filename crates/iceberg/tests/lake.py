@@ -1,4 +1,5 @@
 """lake.py TABLE CODE: runs code in which `table` is PyIceberg's, and `duck` and `scan` print what a reader finds."""
+
 import importlib.resources
 import os
 import sys
@@ -18,7 +19,9 @@ def show(rows):
 def duck(columns="*", where="true"):
     db = duckdb.connect(config={"autoinstall_known_extensions": False})
     for extension in ["avro", "httpfs", "iceberg"]:
-        db.load_extension(str(next(importlib.resources.files(f"duckdb_extension_{extension}").rglob("*.duckdb_extension"))))
+        db.load_extension(
+            str(next(importlib.resources.files(f"duckdb_extension_{extension}").rglob("*.duckdb_extension")))
+        )
     if s3:
         db.sql(f"""CREATE SECRET (TYPE s3, KEY_ID '{s3["access_key_id"]}', SECRET '{s3["secret_access_key"]}',
             ENDPOINT '{urlsplit(s3["endpoint"]).netloc}', URL_STYLE 'path', USE_SSL false)""")
@@ -34,7 +37,7 @@ def scan(*columns, where="true"):
 
 # It takes a second to import.
 if "table" in code or "scan" in code:
-    from pyiceberg import transforms, types
+    from pyiceberg import transforms, types  # noqa: F401
     from pyiceberg.catalog.rest import RestCatalog
 
     table = RestCatalog("lake", uri=uri).load_table(name)

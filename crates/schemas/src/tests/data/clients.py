@@ -1,10 +1,11 @@
 """Writes and reads samples with confluent-kafka and fastavro. Needs `eval "$(.ci/servers start kafka registry)"`.
 
-  golden               rewrites golden.json and the .avro files beside this script
-  produce SAMPLE TOPIC
-  consume SAMPLE TOPIC COUNT   prints keys and values
-  files DIRECTORY      prints the records
+golden               rewrites golden.json and the .avro files beside this script
+produce SAMPLE TOPIC
+consume SAMPLE TOPIC COUNT   prints keys and values
+files DIRECTORY      prints the records
 """
+
 import datetime as dt
 import json
 import os
@@ -31,7 +32,9 @@ SOLD = dt.datetime(1969, 12, 31, 23, 59, 59, 123000, dt.timezone.utc)
 
 
 def record(name, **fields):
-    default = lambda ty: {"default": None} if isinstance(ty, list) else {}
+    def default(ty):
+        return {"default": None} if isinstance(ty, list) else {}
+
     return {"type": "record", "name": name, "fields": [{"name": n, "type": t, **default(t)} for n, t in fields.items()]}
 
 
@@ -43,14 +46,33 @@ def orders():
     """Two versions of a record, as schemas and values."""
     first = record("shop.Order", id="int", sold=logical("long", "timestamp-millis"), old="string")
     second = record(
-        "shop.Order", id="long", sold=logical("long", "timestamp-micros"), note=["null", "string"],
-        price=logical("bytes", "decimal", precision=9, scale=2), due=logical("int", "date"),
-        opens=logical("int", "time-millis"), state={"type": "enum", "name": "State", "symbols": ["NEW", "PAID"]},
-        steps={"type": "array", "items": "float"}, counts={"type": "map", "values": "int"},
-        place=record("Place", city="string", near="boolean"), weight="double")
-    full = dict(id=2, sold=SOLD, note="é", price=Decimal("-1.29"), due=dt.date(2024, 2, 29), opens=dt.time(8, 15),
-                state="PAID", steps=[0.5], counts={"a": -1, "b": 2}, place={"city": "Oslo", "near": True}, weight=0.1)
-    return [(first, dict(id=1, sold=SOLD, old="x")), (second, full)]
+        "shop.Order",
+        id="long",
+        sold=logical("long", "timestamp-micros"),
+        note=["null", "string"],
+        price=logical("bytes", "decimal", precision=9, scale=2),
+        due=logical("int", "date"),
+        opens=logical("int", "time-millis"),
+        state={"type": "enum", "name": "State", "symbols": ["NEW", "PAID"]},
+        steps={"type": "array", "items": "float"},
+        counts={"type": "map", "values": "int"},
+        place=record("Place", city="string", near="boolean"),
+        weight="double",
+    )
+    full = {
+        "id": 2,
+        "sold": SOLD,
+        "note": "é",
+        "price": Decimal("-1.29"),
+        "due": dt.date(2024, 2, 29),
+        "opens": dt.time(8, 15),
+        "state": "PAID",
+        "steps": [0.5],
+        "counts": {"a": -1, "b": 2},
+        "place": {"city": "Oslo", "near": True},
+        "weight": 0.1,
+    }
+    return [(first, {"id": 1, "sold": SOLD, "old": "x"}), (second, full)]
 
 
 def avro(schema, value, topic, part="value"):
@@ -59,18 +81,47 @@ def avro(schema, value, topic, part="value"):
 
 def debezium(topic):
     """Events in the form that Debezium's documentation describes; Debezium did not write them."""
-    time = lambda ty, name: ["null", {"type": ty, "connect.name": f"io.debezium.time.{name}"}]
-    row = record("Value", id="int", due=time("int", "Date"), opens=time("long", "MicroTime"), ms=time("long", "Timestamp"),
-                 ns=time("long", "NanoTimestamp"), zoned=time("string", "ZonedTimestamp"),
-                 price=["null", record("io.debezium.data.VariableScaleDecimal", scale="int", value="bytes")])
-    envelope = record("db.Envelope", before=["null", row], after=["null", "Value"],
-                      source=record("Source", ts_ms="long", table="string"), op="string")
-    full = dict(id=1, due=1, opens=10**6, ms=2000, ns=3 * 10**9, zoned="1970-01-01T01:00:04+01:00",
-                price=dict(scale=1, value=b"\xf1"))
-    events = [(1, "u", None, full), (2, "c", None, {"id": 2}), (2, "d", {"id": 2}, None), (3, "r", None, {"id": 3}),
-              (3, None, None, None), (4, "c", None, {"id": 4, "due": 1}), (4, "u", {"id": 4}, {"id": 4})]
+
+    def time(ty, name):
+        return ["null", {"type": ty, "connect.name": f"io.debezium.time.{name}"}]
+
+    row = record(
+        "Value",
+        id="int",
+        due=time("int", "Date"),
+        opens=time("long", "MicroTime"),
+        ms=time("long", "Timestamp"),
+        ns=time("long", "NanoTimestamp"),
+        zoned=time("string", "ZonedTimestamp"),
+        price=["null", record("io.debezium.data.VariableScaleDecimal", scale="int", value="bytes")],
+    )
+    envelope = record(
+        "db.Envelope",
+        before=["null", row],
+        after=["null", "Value"],
+        source=record("Source", ts_ms="long", table="string"),
+        op="string",
+    )
+    full = {
+        "id": 1,
+        "due": 1,
+        "opens": 10**6,
+        "ms": 2000,
+        "ns": 3 * 10**9,
+        "zoned": "1970-01-01T01:00:04+01:00",
+        "price": {"scale": 1, "value": b"\xf1"},
+    }
+    events = [
+        (1, "u", None, full),
+        (2, "c", None, {"id": 2}),
+        (2, "d", {"id": 2}, None),
+        (3, "r", None, {"id": 3}),
+        (3, None, None, None),
+        (4, "c", None, {"id": 4, "due": 1}),
+        (4, "u", {"id": 4}, {"id": 4}),
+    ]
     for key, op, before, after in events:
-        event = op and dict(op=op, before=before, after=after, source=dict(ts_ms=5000, table="orders"))
+        event = op and {"op": op, "before": before, "after": after, "source": {"ts_ms": 5000, "table": "orders"}}
         yield avro(record("db.Key", id="int"), {"id": key}, topic, "key"), avro(envelope, event, topic)
 
 
@@ -84,13 +135,27 @@ def order_type():
 
 def protobuf(topic):
     order = order_type()
-    full = order(id=-2, note="", state="PAID", steps=[-1, 0], counts={"a": 0}, place={"city": "Oslo"}, sold=SOLD,
-                 weight={"value": 0}, big=2**64 - 1, card=7)
+    full = order(
+        id=-2,
+        note="",
+        state="PAID",
+        steps=[-1, 0],
+        counts={"a": 0},
+        place={"city": "Oslo"},
+        sold=SOLD,
+        weight={"value": 0},
+        big=2**64 - 1,
+        card=7,
+    )
     write = ProtobufSerializer(order, REGISTRY)
     return [(None, write(it, SerializationContext(topic, "value"))) for it in [full, order()]]
 
 
-SAMPLES = {"avro": lambda topic: [(None, avro(*it, topic)) for it in orders()], "debezium": debezium, "protobuf": protobuf}
+SAMPLES = {
+    "avro": lambda topic: [(None, avro(*it, topic)) for it in orders()],
+    "debezium": debezium,
+    "protobuf": protobuf,
+}
 
 
 def golden():
@@ -128,11 +193,16 @@ def consume(sample, topic, count):
     read = AvroDeserializer(REGISTRY)
     if sample == "protobuf":
         parse = ProtobufDeserializer(order_type())
-        read = lambda data, context: data and MessageToDict(parse(data, context))
+
+        def read(data, context):
+            return data and MessageToDict(parse(data, context))
+
     consumer = Consumer({**KAFKA, "group.id": topic, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
     for it in consumer.consume(int(count), 60):
-        parts = [read(data, SerializationContext(topic, part)) for part, data in [("key", it.key()), ("value", it.value())]]
+        parts = [
+            read(data, SerializationContext(topic, part)) for part, data in [("key", it.key()), ("value", it.value())]
+        ]
         show(parts + (it.headers() or []))
     consumer.close()
 

@@ -158,11 +158,13 @@ pub(crate) struct Index {
 
 /// How much of a value a column keeps.
 pub(crate) struct Size {
-    /// In characters, or the bytes of a binary string.
+    /// In characters, the bytes of a binary string, or bits.
     pub(crate) length: usize,
     /// The digits of a fraction.
     pub(crate) scale: Option<i64>,
     pub(crate) is_padded: bool,
+    /// A `year` adds a century to small numbers.
+    pub(crate) is_year: bool,
 }
 
 pub(crate) struct Schema {
@@ -171,6 +173,8 @@ pub(crate) struct Schema {
     pub(crate) attributes: Vec<Attribute>,
     /// By place.
     pub(crate) sizes: BTreeMap<usize, Size>,
+    /// The places of the key's columns whose strings are text to the sink, and not a notation of times or bytes.
+    pub(crate) text_keys: Vec<usize>,
     pub(crate) unique: BTreeMap<String, Index>,
     pub(crate) is_innodb: bool,
     /// Neither a view nor a table that keeps old versions.
@@ -200,12 +204,14 @@ impl Schema {
         let statement = if is_view { String::new() } else { session.row(format!("SHOW CREATE TABLE {name}"))?.text(1) };
         let columns = session.rows(format!(
             "SELECT COLUMN_NAME, ORDINAL_POSITION - 1, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, \
-             EXTRA, CHARACTER_MAXIMUM_LENGTH, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION) \
+             EXTRA, COALESCE(CHARACTER_MAXIMUM_LENGTH, NUMERIC_PRECISION), \
+             COALESCE(NUMERIC_SCALE, DATETIME_PRECISION) \
              FROM information_schema.COLUMNS {filter} ORDER BY ORDINAL_POSITION"
         ))?;
         let size = |row: &Row| {
-            let is_padded = matches!(&*row.text(2), "char" | "binary");
-            Ok((row.number(1)?, Size { length: row.number(7).unwrap_or(0), scale: row.number(8).ok(), is_padded }))
+            let (is_padded, is_year) = (matches!(&*row.text(2), "char" | "binary"), row.text(2) == "year");
+            let scale = if is_year || row.text(2) == "bit" { Some(0) } else { row.number(8).ok() };
+            Ok((row.number(1)?, Size { length: row.number(7).unwrap_or(0), scale, is_padded, is_year }))
         };
         let mut unique = BTreeMap::<_, Index>::new();
         for part in session.rows(format!(
@@ -221,6 +227,7 @@ impl Schema {
             name,
             attributes: columns.iter().map(|row| Attribute::of(row, &statement)).collect::<Result<_>>()?,
             sizes: columns.iter().map(size).collect::<Result<_>>()?,
+            text_keys: Vec::new(),
             unique,
             is_innodb: about.text(1) == "InnoDB",
             is_plain: about.text(0) == "BASE TABLE",

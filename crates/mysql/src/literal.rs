@@ -26,6 +26,15 @@ pub(crate) fn number(text: &str) -> Option<String> {
     text.parse().is_ok_and(f64::is_finite).then(|| text.to_owned())
 }
 
+/// The bytes that a JSON value stands for, given its text without quotes.
+pub(crate) fn bytes_of(content: &str, is_string: bool) -> Option<Vec<u8>> {
+    match content.strip_prefix("\\x") {
+        Some(digits) => hex::decode(digits).ok(),
+        None if is_string => None,
+        None => serde_json::from_str(content).ok(),
+    }
+}
+
 /// A JSON value for a column.
 pub(crate) fn of_json(value: &RawValue, column: &Attribute) -> Result<String> {
     let json = value.get();
@@ -35,11 +44,7 @@ pub(crate) fn of_json(value: &RawValue, column: &Attribute) -> Result<String> {
         "true" | "false" => Some(json.to_owned()),
         _ => number(content),
     };
-    let binary = || match content.strip_prefix("\\x") {
-        Some(digits) => hex::decode(digits).ok(),
-        None if string.is_none() => serde_json::from_str(json).ok(),
-        None => None,
-    };
+    let binary = || bytes_of(content, string.is_some());
     let literal = match &column.kind {
         _ if json == "null" => Some("NULL".to_owned()),
         Kind::Signed | Kind::Unsigned | Kind::Decimal | Kind::Double => numeric(),

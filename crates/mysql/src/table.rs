@@ -31,6 +31,7 @@ pub struct MySqlTable {
     /// Read again after every error.
     schema: Arc<Mutex<Option<Arc<Schema>>>>,
     pub(crate) stores_positions: bool,
+    text_keys: Vec<String>,
     /// By writer: a batch, and how often it has met a conflict.
     pub(crate) conflicts: Arc<Mutex<HashMap<String, (u64, u32)>>>,
 }
@@ -50,13 +51,21 @@ impl MySqlTable {
             );
         }
         let (database, name, (schema, conflicts)) = (database.to_owned(), name.to_owned(), Default::default());
-        Ok(MySqlTable { pool: Arc::new(Pool::new(server)), database, name, schema, stores_positions: true, conflicts })
+        let (pool, text_keys) = (Arc::new(Pool::new(server)), Vec::new());
+        Ok(MySqlTable { pool, database, name, schema, stores_positions: true, text_keys, conflicts })
     }
 
     /// Writes without the table `keystead_sink_positions`, so that a failover can repeat a batch.
     #[must_use]
     pub fn at_least_once(self) -> Self {
         MySqlTable { stores_positions: false, ..self }
+    }
+
+    /// Says that these columns of the key are text, so that two notations of one time are two keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn text_keys(self, text_keys: Vec<String>) -> Self {
+        MySqlTable { text_keys, schema: Arc::default(), ..self }
     }
 
     /// Contacts the server from this machine, to report a wrong password, table or column before a launch. Blocks.
@@ -117,8 +126,9 @@ impl MySqlTable {
 
     fn read_schema(&self, session: &mut Session) -> Result<Arc<Schema>> {
         self.pool.database.check_allowed(Allowlist::installed(), &self.database)?;
-        let schema = Arc::new(Schema::read(session, &self.database, &self.name)?);
-        Ok(self.schema.lock().insert(schema).clone())
+        let mut schema = Schema::read(session, &self.database, &self.name)?;
+        schema.text_keys = schema.named(&self.text_keys)?.iter().map(|column| column.place).collect();
+        Ok(self.schema.lock().insert(Arc::new(schema)).clone())
     }
 }
 

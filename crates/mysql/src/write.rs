@@ -3,7 +3,7 @@
 //! The writer's row of positions is locked first: of two peers with one batch, the later waits and finds it written.
 //! Changes that fail together are applied in halves, which keeps their order and finds those that the server refuses.
 
-use crate::catalog::{Index, Schema};
+use crate::catalog::{Index, Kind, Schema};
 use crate::errors::{CORRECT_ROW, fatal, is_about_a_row, refused, unavailable};
 use crate::literal::{self, identifier};
 use crate::session::Session;
@@ -153,6 +153,10 @@ fn check_target(schema: &Schema, key: &[String]) -> Result<()> {
             "the sink's key is not unique in the table",
             "give it a primary key or unique index on the key's columns",
         ))
+    } else if let Some(column) = key.iter().find(|column| column.kind == Kind::Json) {
+        let cause =
+            format!("the key's column {} is JSON, in which different keys can be one document", quoted(&column.name));
+        Err(fatal(cause, "keep the key in a column of text"))
     } else {
         Ok(())
     }

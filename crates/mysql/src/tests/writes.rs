@@ -174,6 +174,55 @@ fn a_key_that_would_be_stored_as_another_is_refused_and_deletes_nothing() {
 }
 
 #[test]
+fn keys_of_another_type_than_their_column_never_share_a_row() {
+    on_both(|db| {
+        let uuid = "0f0e0d0c-0b0a-4908-8706-050403020100";
+        // The column, whether the key is text, its one form, and others that the server would convert to that.
+        let mut cases = vec![
+            ("int", false, json!("1"), json!(["01", "+1", "1.0", "1e0"])),
+            ("int", true, json!("0"), json!(["-0", "00"])),
+            ("decimal(5, 2)", false, json!("-0.50"), json!(["-0.5", "-.50", "-0.500", "-00.50"])),
+            ("float", false, json!(1.1_f64), json!([1.100_000_01, "1.1"])),
+            ("float", false, json!(16_777_216), json!([16_777_217])),
+            ("double", false, json!(1_u64 << 53), json!([(1_u64 << 53) + 1])),
+            ("year", false, json!(2001), json!([1, 2001.25])),
+            ("bit(8)", false, json!([1]), json!([[0, 1], 1.25, "01"])),
+            ("time", false, json!("01:02:03"), json!(["2024-01-31 01:02:03"])),
+            ("time(1)", true, json!("01:02:03.0"), json!(["1:2:3", "01:02:03"])),
+            ("date", false, json!("2001-02-03"), json!(["01:02:03", "2001-2-3"])),
+            ("date", true, json!("2024-01-31"), json!(["2024-01-31 00:00:00"])),
+            ("datetime", true, json!("2024-01-31 00:00:00"), json!(["2024-01-31", "2024-01-31T00:00:00Z"])),
+            ("varbinary(9)", true, json!("A"), json!(["\\x41"])),
+            ("set('a', 'b')", false, json!("a,b"), json!(["b,a", "A,b", "a,a,b"])),
+        ];
+        if db.server == "mariadb" {
+            cases.push(("uuid", false, json!(uuid), json!([uuid.to_uppercase(), uuid.replace('-', "")])));
+            cases.push(("inet6", false, json!("::a"), json!(["::A", "0::a"])));
+        }
+        for (ty, is_text, key, others) in cases {
+            db.run(&format!(
+                "DROP TABLE IF EXISTS t, keystead_sink_positions; CREATE TABLE t (id {ty} PRIMARY KEY, n int)"
+            ));
+            let table = db.table("t").text_keys(Vec::from_iter(is_text.then(|| "id".to_owned())));
+            let sink = ToMySql::new(table).key(["id"]).delete_if(|row: &Value| row.get("n").is_none());
+            publish(&sink, 0, &json!([{"id": key, "n": 1}])).unwrap();
+            for (other, number) in others.as_array().unwrap().iter().zip(1..) {
+                let written = publish(&sink, number, &json!([{"id": other, "n": 2}]));
+                assert_says(&written.expect_err(&format!("{other} in {ty}")), "exactly");
+                publish(&sink, number, &json!([{"id": other}])).unwrap();
+                assert_eq!(db.run("SELECT n FROM t"), ["1"], "{other} in {ty}");
+            }
+            publish(&sink, 9, &json!([{"id": key}])).unwrap();
+            assert!(db.run("SELECT n FROM t").is_empty(), "{ty}");
+        }
+        if db.server == "mariadb" {
+            db.run("CREATE TABLE documents (id json UNIQUE)");
+            assert_says(&db.table("documents").check_writable(&["id".into()]).unwrap_err(), "JSON");
+        }
+    });
+}
+
+#[test]
 fn digits_are_not_taken_as_the_number_of_a_label() {
     on_both(|db| {
         db.run("CREATE TABLE t (id int PRIMARY KEY, n enum('5', '10'), s set('a', 'b'))");

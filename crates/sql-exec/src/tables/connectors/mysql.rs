@@ -2,7 +2,7 @@
 
 use super::jdbc::{Jdbc, USUAL_LINGER, column_names, key_encoder, style};
 use super::{Access, Connector, cdc, lookup_cache};
-use crate::data::Row;
+use crate::data::{Row, SqlType};
 use crate::tables::formats::{Field, in_column, json_writer, located};
 use crate::tables::lookup::Lookup;
 use crate::tables::sink::{End, Mode, Target};
@@ -26,7 +26,9 @@ fn remote(table: &Table) -> Result<MySqlTable> {
     let mut server = MySql::new(table.required("url")?).map_err(invalid)?;
     server = table.option("username").into_iter().fold(server, MySql::user);
     server = table.option("password").into_iter().fold(server, MySql::password);
+    let texts = Vec::from_iter(table.primary_key.iter().copied().filter(|at| table.columns[*at].ty == SqlType::String));
     let remote = MySqlTable::new(server, table.required("table-name")?).map_err(invalid)?;
+    let remote = remote.text_keys(column_names(table, &texts));
     let guarantee = table.choice("sink.delivery-guarantee", &["exactly-once", "at-least-once"])?;
     Ok(if guarantee == Some("at-least-once") { remote.at_least_once() } else { remote })
 }

@@ -122,6 +122,21 @@ fn values_survive_capture_a_sink_and_a_lookup() {
 }
 
 #[test]
+fn two_strings_for_one_time_do_not_share_a_row() {
+    for db in Db::all("CREATE TABLE copy (at datetime PRIMARY KEY, n int)") {
+        let write = |row: &str| {
+            let copy = db.jdbc("copy", "`at` STRING PRIMARY KEY NOT ENFORCED, n INT");
+            let plan = plan(&format!("{copy} INSERT INTO copy VALUES ({row})")).unwrap();
+            start(&plan, Setup::batched())?.run_to_end()
+        };
+        let error = write("'2024-01-31', 1").unwrap_err();
+        assert!(error.to_string().contains("exactly"), "{error}");
+        write("'2024-01-31 00:00:00', 2").unwrap();
+        assert_eq!(db.run("SELECT n FROM copy"), ["2"]);
+    }
+}
+
+#[test]
 fn what_mysql_tables_cannot_do_is_refused_in_the_plan() {
     let db = Db { url: "mariadb://u:hunter2@db.invalid:3306".to_owned(), name: "d".to_owned() };
     let with = |option: &str| db.captured("t", "n INT").replace("'server-id'", &format!("{option}, 'server-id'"));

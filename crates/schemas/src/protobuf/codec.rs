@@ -1,6 +1,7 @@
 //! `prost` messages in Confluent's wire format.
 
 use super::schema::{ProtobufSchema, path_of};
+use super::widths;
 use crate::cache::Cache;
 use crate::errors::{bad, invalid, shown};
 use crate::registry::{Document, PROTOBUF, SchemaRegistry, Subject};
@@ -18,7 +19,7 @@ use std::sync::Arc;
 pub struct ProtobufCodec(Arc<Shared>);
 
 struct Shared {
-    name: String,
+    message: MessageDescriptor,
     subject: Subject,
     header: Result<Header>,
     /// The ids and paths that name this type.
@@ -35,8 +36,8 @@ impl ProtobufCodec {
         subject: impl Into<String>,
     ) -> Result<Self> {
         let (message, subject) = (schema.message(Some(message))?, Subject::new(registry, Some(subject.into())));
-        let (name, header) = (message.full_name().to_owned(), Header::new(schema, &message));
-        Ok(ProtobufCodec(Arc::new(Shared { name, subject, header, checked: Cache::default() })))
+        let header = Header::new(schema, &message);
+        Ok(ProtobufCodec(Arc::new(Shared { message, subject, header, checked: Cache::default() })))
     }
 
     /// The message for a value, whose type must have been generated from the schema.
@@ -47,23 +48,25 @@ impl ProtobufCodec {
         Ok(message)
     }
 
-    /// The value of a message of any version of the type. One of another type is bad input.
+    /// The value of a message of any version of the type. One of another type is bad input, and so is one with a number
+    /// that is too wide for this schema's field.
     pub fn decode<T: Message + Default>(&self, message: &[u8]) -> Result<T> {
         let (id, rest) = wire::split_id(message)?;
-        let ((path, body), Shared { name, subject, checked, .. }) = (wire::split_path(rest)?, &*self.0);
-        let key = (id, path);
+        let ((path, body), Shared { message: own, subject, checked, .. }) = (wire::split_path(rest)?, &*self.0);
+        let (key, name) = ((id, path), own.full_name());
         checked.get(&key, || {
             subject
                 .registry
                 .compiled(id, PROTOBUF, |it| ProtobufSchema::registered(it)?.message_at(&key.1, Some(name)).map(drop))
         })?;
-        T::decode(body).map_err(damaged)
+        let value = T::decode(body).map_err(damaged)?;
+        widths::check_message(own, body, 0).map(|()| value)
     }
 }
 
 impl fmt::Debug for ProtobufCodec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProtobufCodec").field("message", &self.0.name).finish_non_exhaustive()
+        f.debug_struct("ProtobufCodec").field("message", &self.0.message.full_name()).finish_non_exhaustive()
     }
 }
 

@@ -178,3 +178,52 @@ fn imports_are_found_beside_a_file_and_from_the_root_of_its_package() {
         assert_eq!(read(plain(&schema, &columns), &columns, &[]).unwrap(), "X|Y");
     }
 }
+
+#[test]
+fn a_number_that_is_wider_than_its_field_is_refused_in_a_plain_message() {
+    let schema = parse(
+        "import 'google/protobuf/wrappers.proto'; enum State { NEW = 0; } message Part { int32 size = 1; int32 b = 2; }
+        message Order { int32 a = 1; uint32 b = 2; sint32 c = 3; bool d = 4; State e = 5; repeated int32 f = 6;
+        Part g = 7; repeated Part h = 8; map<int32, Part> i = 9; map<string, int32> j = 10;
+        google.protobuf.Int32Value k = 11; double l = 12; }",
+    );
+    let number = |field: u8, value: i64| [&[field << 3], &value.encode_to_vec()[1..]].concat();
+    let nested = |field: u8, bytes: Vec<u8>| [&[(field << 3) | 2, bytes.len() as u8], &bytes[..]].concat();
+    let (long, part) = (|| Box::new(SqlType::BigInt), || SqlType::Row(columns([("size", SqlType::BigInt)])));
+    let by_number = || SqlType::Map(long(), Box::new(part()));
+    let [low, high, unsigned] = [i32::MIN.into(), i32::MAX.into(), i64::from(u32::MAX)];
+    type Encode<'a> = &'a dyn Fn(i64) -> Vec<u8>;
+    let cases: [(&str, SqlType, i64, Encode<'_>); 14] = [
+        ("a", SqlType::BigInt, high, &|it| number(1, it)),
+        ("a", SqlType::Int, low, &|it| number(1, it)),
+        ("b", SqlType::BigInt, unsigned, &|it| number(2, it)),
+        ("c", SqlType::BigInt, unsigned, &|it| number(3, it)),
+        ("d", SqlType::Boolean, 1, &|it| number(4, it)),
+        ("e", SqlType::Int, high, &|it| number(5, it)),
+        ("f", SqlType::Array(long()), high, &|it| number(6, it)),
+        ("f", SqlType::Array(long()), high, &|it| nested(6, [&[1], &number(1, it)[1..]].concat())),
+        ("g", part(), high, &|it| nested(7, [number(2, i64::MAX), number(1, it)].concat())),
+        ("h", SqlType::Array(Box::new(part())), high, &|it| nested(8, number(1, it))),
+        ("i", by_number(), high, &|it| nested(9, number(1, it))),
+        ("i", by_number(), high, &|it| nested(9, nested(2, number(1, it)))),
+        ("j", SqlType::Map(Box::new(SqlType::String), long()), high, &|it| nested(10, number(2, it))),
+        ("k", SqlType::BigInt, high, &|it| nested(11, number(1, it))),
+    ];
+    for (name, ty, last, encode) in cases {
+        let (column, after_a_double) = (columns([(name, ty)]), |it| [&[(12 << 3) | 1; 9], &encode(it)[..]].concat());
+        read(plain(&schema, &column), &column, &after_a_double(last)).unwrap();
+        let wide = after_a_double(last + last.signum());
+        assert_fails(read(plain(&schema, &column), &column, &wide), ErrorKind::BadInput, "too wide");
+        read(plain(&schema, &column), &columns([(name, SqlType::Null)]), &wide).unwrap();
+    }
+}
+
+#[test]
+fn a_rust_value_is_not_cut_to_its_schema() {
+    let (own, writer) =
+        (parse("message Order { int32 id = 1; }"), "package shop; message Order { optional int64 id = 1; }");
+    let codec = ProtobufCodec::confluent(&own, "Order", registry_of("PROTOBUF", writer), "s").unwrap();
+    let decode = |id: i64| codec.decode::<i32>(&framed(&[vec![0], id.encode_to_vec()].concat()));
+    assert_eq!(decode(-7).unwrap(), -7);
+    assert_fails(decode(5_000_000_000), ErrorKind::BadInput, "\"shop.Order.id\" has a number that is too wide");
+}

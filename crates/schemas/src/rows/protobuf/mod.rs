@@ -82,7 +82,10 @@ impl RowFormat for ProtobufRows {
         let bindings = Cache::default();
         Box::new(move |message| {
             let read = |binding: &Binding, body: &[u8]| read::row(binding, &columns, body, self.options.reads_defaults);
-            let Some(subject) = &self.subject else { return read(&self.own()?.0, message) };
+            let Some(subject) = &self.subject else {
+                let (binding, _) = self.own()?;
+                return read::check_widths(binding, &columns, message).and_then(|()| read(binding, message));
+            };
             let own = self.options.source.as_ref().map(|_| self.own()).transpose()?.map(|(own, _)| &own.message);
             let (id, rest) = wire::split_id(message)?;
             let (path, body) = wire::split_path(rest)?;

@@ -4,6 +4,7 @@ use super::types::{Binding, Bound, EPOCH_DAYS, Form};
 use crate::avro::schema::{MICROS, NANOS};
 use crate::errors::in_column;
 use crate::protobuf::codec::damaged;
+use crate::protobuf::widths::{self, Raw};
 use crate::rows::scalar::{self, Scalar, unreadable};
 use chrono::{Datelike, NaiveDate};
 use keystead_sql_expr::data::{Column, Row, SqlType, Value};
@@ -13,6 +14,31 @@ use std::borrow::Cow;
 
 pub(super) fn row(binding: &Binding, columns: &[Column], bytes: &[u8], defaults: bool) -> Result<Row> {
     fields(binding, columns, &DynamicMessage::decode(binding.message.clone(), bytes).map_err(damaged)?, defaults)
+}
+
+/// Refuses a number in these columns that has lost bits, for a message that does not name its schema.
+pub(super) fn check_widths(binding: &Binding, columns: &[Column], bytes: &[u8]) -> Result<()> {
+    for (number, value) in widths::values(bytes) {
+        let Ok(at) = binding.fields.binary_search_by_key(&number, |bound| bound.field.number()) else { continue };
+        let Bound { column, field, form, .. } = &binding.fields[at];
+        let Column { name, ty, .. } = &columns[*column];
+        let checked = match (form, value, ty) {
+            (_, _, SqlType::Null) => Ok(()),
+            (Form::Row(inner), Raw::Bytes(bytes), SqlType::Row(columns)) => check_widths(inner, columns, bytes),
+            (Form::Row(inner), Raw::Bytes(bytes), SqlType::Array(row)) => check_widths(inner, row.fields(), bytes),
+            (Form::Row(inner), Raw::Bytes(entry), SqlType::Map(_, row)) => {
+                let keys = field.kind().as_message().and_then(|entry| entry.get_field(1));
+                widths::values(entry).try_for_each(|part| match (part, &keys) {
+                    ((1, key), Some(keys)) => widths::check(keys, key, 0),
+                    ((2, Raw::Bytes(bytes)), _) => check_widths(inner, row.fields(), bytes),
+                    _ => Ok(()),
+                })
+            }
+            _ => widths::check(field, value, 0),
+        };
+        checked.map_err(|error| in_column(error, name))?;
+    }
+    Ok(())
 }
 
 fn fields(binding: &Binding, columns: &[Column], message: &DynamicMessage, defaults: bool) -> Result<Row> {

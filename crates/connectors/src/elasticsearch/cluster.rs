@@ -145,10 +145,19 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// The status and body of a node's answer to a `POST`, or to a `GET` if there is nothing to send.
+    /// As [`Connection::ask`], and moves on to the next node if this one fails.
     pub(super) fn send(&self, path: &'static str, body: Body) -> Result<(u16, Bytes)> {
         let current = self.current.load(Ordering::Relaxed);
-        let node = self.nodes[current % self.nodes.len()].clone();
+        let answer = self.ask(path, body);
+        if !answer.as_ref().is_ok_and(|(status, _)| *status < 500) {
+            self.current.store(current.wrapping_add(1), Ordering::Relaxed);
+        }
+        answer
+    }
+
+    /// The status and body of a node's answer to a `POST`, or to a `GET` if there is nothing to send.
+    pub(super) fn ask(&self, path: &'static str, body: Body) -> Result<(u16, Bytes)> {
+        let node = self.nodes[self.current.load(Ordering::Relaxed) % self.nodes.len()].clone();
         let request = Box::pin(async move {
             let (method, content_type, body) = match body {
                 Body::None => (Method::Get, "application/json", None),
@@ -159,7 +168,7 @@ impl Connection {
             let response = node.send(method, path, headers, None::<&()>, body, None).await?;
             Ok::<_, opensearch::Error>((response.status_code().as_u16(), response.bytes().await?))
         });
-        let answer = blocking::wait("the cluster", self.timeout.saturating_mul(2), request).and_then(|answer| {
+        blocking::wait("the cluster", self.timeout.saturating_mul(2), request).and_then(|answer| {
             answer.map_err(|error| {
                 let text = self.quote(&causes(&error));
                 if text.contains("certificate verify failed") {
@@ -168,11 +177,7 @@ impl Connection {
                 }
                 Error::new(ErrorKind::Unavailable, format!("the cluster is not available: {text}"))
             })
-        });
-        if !answer.as_ref().is_ok_and(|(status, _)| *status < 500) {
-            self.current.store(current.wrapping_add(1), Ordering::Relaxed);
-        }
-        answer
+        })
     }
 
     pub(super) fn node_count(&self) -> usize {

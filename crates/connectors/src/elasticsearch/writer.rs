@@ -2,7 +2,7 @@
 //! a repeat overwrites it with the same content. Every write has a [`Condition`].
 
 use super::cluster::{Body, Connection, Elasticsearch, invalid};
-use super::condition::Condition;
+use super::condition::{Condition, Reader};
 use crate::values::quoted;
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
 use keystead_util::{Backoff, fence};
@@ -89,6 +89,7 @@ pub struct IndexWriter {
     first_pause: Duration,
     skips_refused: bool,
     connection: OnceLock<Result<Connection>>,
+    reader: Reader,
 }
 
 /// One action of a bulk request.
@@ -99,7 +100,7 @@ struct Action<'a> {
     id: String,
     /// `None` deletes the document.
     json: Option<&'a [u8]>,
-    /// `None` until the document's state has been read.
+    /// `None` while the document's state is not known.
     condition: Option<Condition>,
 }
 
@@ -108,9 +109,13 @@ impl Action<'_> {
         ACTION_BYTES + self.index.len() + self.id.len() + self.json.map_or(0, <[u8]>::len)
     }
 
+    fn condition(&self) -> Condition {
+        self.condition.unwrap_or(Condition::unknown(self.json.is_none()))
+    }
+
     fn write(&self, lines: &mut Vec<u8>) {
         let verb = if self.json.is_some() { "index" } else { "delete" };
-        let parameters = self.condition.unwrap_or(Condition::NEW).parameters(self.index, &self.id);
+        let parameters = self.condition().parameters(self.index, &self.id);
         lines.extend(format!("{}\n", json!({ verb: parameters })).bytes());
         if let Some(json) = self.json {
             // In JSON a line break can only be white space. Here it would start another action.
@@ -155,6 +160,7 @@ impl IndexWriter {
             first_pause: Duration::from_millis(50),
             skips_refused: false,
             connection: OnceLock::new(),
+            reader: Reader::default(),
         }
     }
 
@@ -275,7 +281,7 @@ impl IndexWriter {
                 refused.extend(self.refusal(at, index, &id, error.cause()));
             } else if change.id.as_ref().is_none_or(|id| seen.insert((index, id))) {
                 // A made-up id is new, unless its batch is repeated.
-                let condition = change.id.is_none().then_some(Condition::NEW);
+                let condition = (change.id.is_none() && change.json.is_some()).then_some(Condition::NEW);
                 actions.push(Action { at, index, id, json: change.json.as_deref(), condition });
             }
         }
@@ -286,16 +292,13 @@ impl IndexWriter {
     /// Sends one request, and then again those of its actions that the cluster could not take.
     fn send_all(&self, mut actions: Vec<Action<'_>>, refused: &mut Refused) -> Result<()> {
         let (mut failures, mut conflicts, mut backoff) = (0, 0, Backoff::new(self.first_pause, MAX_PAUSE));
-        loop {
-            let before = actions.len();
-            let mut outcome = self.read_conditions(&mut actions);
-            if outcome.is_ok() && !actions.is_empty() {
-                // The conditions are known by now, so they cannot describe what a successor has written.
-                if !fence::holds() {
-                    return Err(Error::new(ErrorKind::Unavailable, "this peer may no longer lead the partition"));
-                }
-                outcome = self.send(&mut actions, refused);
+        let is_read = self.read_conditions(&mut actions)?;
+        while !actions.is_empty() {
+            // The conditions are known by now, so they cannot describe what a successor has written.
+            if !fence::holds() {
+                return Err(Error::new(ErrorKind::Unavailable, "this peer may no longer lead the partition"));
             }
+            let (before, outcome) = (actions.len(), self.send(&mut actions, refused));
             // A cluster that takes some each time must not be sent the batch from its start for ever.
             let counted = |count: u32| if actions.len() < before { 0 } else { count + 1 };
             match outcome {
@@ -314,19 +317,27 @@ impl IndexWriter {
                     }
                     std::thread::sleep(backoff.next_delay());
                 }
-                other => return other,
+                other => other?,
             }
         }
+        if !is_read {
+            self.reader.note_unread();
+        }
+        Ok(())
     }
 
-    fn read_conditions(&self, actions: &mut Vec<Action<'_>>) -> Result<()> {
+    /// Returns `false` if the cluster has not told the states that are missing.
+    fn read_conditions(&self, actions: &mut Vec<Action<'_>>) -> Result<bool> {
         let unread: Vec<_> = actions.iter_mut().filter(|action| action.condition.is_none()).collect();
+        if unread.is_empty() {
+            return Ok(true);
+        }
         let documents: Vec<_> = unread.iter().map(|action| (action.index, action.id.as_str())).collect();
-        let conditions = Condition::read(self.connection()?, &documents)?;
-        unread.into_iter().zip(conditions).for_each(|(action, condition)| action.condition = Some(condition));
+        let Some(conditions) = self.reader.read(self.connection()?, &documents) else { return Ok(false) };
+        unread.into_iter().zip(conditions).for_each(|(action, condition)| action.condition = condition);
         // A delete with a version would create its index.
         actions.retain(|action| action.json.is_some() || action.condition != Some(Condition::NoIndex));
-        Ok(())
+        Ok(true)
     }
 
     /// Sends the actions, and leaves those that must be sent again. Without an error, those have met a conflict.
@@ -358,7 +369,7 @@ impl IndexWriter {
             }
             let Reason { kind, reason, index, shard } = item.error.unwrap_or_default();
             if item.status == CONFLICT {
-                let condition = Some(Condition::after_conflict(&action.id, &reason.unwrap_or_default()));
+                let condition = Some(action.condition().after_conflict(&action.id, &reason.unwrap_or_default()));
                 // An ingest pipeline can give many actions one document, and each request would write only one.
                 let document = item.id.zip(index).zip(shard);
                 if let Some(earlier) = document.and_then(|document| conflicts.insert(document, action.at)) {

@@ -268,3 +268,57 @@ fn rows_to_which_an_ingest_pipeline_gives_one_id_do_not_take_a_request_each() {
     writer.publish(&batch("p", 0), &changes).unwrap();
     assert_eq!((numbers(&url, &index), requests.try_iter().count()), (vec![10], 2));
 }
+
+#[test]
+fn a_gateway_may_fail_at_reads_in_any_way_and_is_seldom_asked_again() {
+    // The last status is not valid, so that there is no answer.
+    for status in [408, 429, 500, 502, 503, 504, 0] {
+        let (seen, reads) = mpsc::channel();
+        let gateway = scripted(move |head, _| match head.contains("/_mget") {
+            true => seen.send(()).map(|()| (status, Value::Null)).unwrap(),
+            false => (200, json!({ "items": [{ "index": { "status": 201 } }] })),
+        });
+        // A failed read must not send the write to the other host.
+        let cluster = Elasticsearch::new([gateway, scripted(|_, _| (503, Value::Null))]);
+        let writer = IndexWriter::new(cluster, "i").backoff(0, Duration::ZERO);
+        (0..16).for_each(|number| writer.publish(&batch("p", number), &[upsert("a", number)]).unwrap());
+        assert_eq!(reads.try_iter().count(), 5, "{status}");
+    }
+}
+
+#[test]
+fn a_delete_that_cannot_be_read_first_creates_no_index() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    // Elasticsearch refuses each document, and OpenSearch the whole request.
+    let of_each = json!({ "docs": [{ "error": { "type": "security_exception" } }] });
+    for refusal in [(200, of_each), (403, Value::Null)] {
+        let (index, bulk, delete) = (unique("unread"), format!("{url}/_bulk"), [DocumentChange::delete("a")]);
+        let gateway =
+            scripted(
+                move |head, body| {
+                    if head.contains("/_mget") { refusal.clone() } else { (200, send("POST", &bulk, body)) }
+                },
+            );
+        let writer = IndexWriter::new(Elasticsearch::new([gateway]), &index).backoff(0, Duration::ZERO);
+        writer.publish(&batch("p", 0), &delete).unwrap();
+        assert_eq!(curl(&[&format!("{url}/{index}")])["status"], 404);
+        writer.publish(&batch("p", 1), &[upsert("a", 1), upsert("b", 2)]).unwrap();
+        (0..2).for_each(|_| writer.publish(&batch("p", 2), &delete).unwrap());
+        assert_eq!(numbers(&url, &index), [2]);
+    }
+}
+
+#[test]
+fn a_gateway_may_hide_the_reasons_of_errors() {
+    let Some(url) = server("KEYSTEAD_TEST_OPENSEARCH") else { return };
+    let (index, bulk) = (unique("terse"), format!("{url}/_bulk?filter_path=items.*.status"));
+    let gateway = scripted(
+        move |head, body| {
+            if head.contains("/_mget") { (404, Value::Null) } else { (200, send("POST", &bulk, body)) }
+        },
+    );
+    let writer = IndexWriter::new(Elasticsearch::new([gateway]), &index).backoff(0, Duration::ZERO);
+    writer.publish(&batch("p", 0), &[upsert("a", 1), upsert("b", 2)]).unwrap();
+    writer.publish(&batch("p", 1), &[upsert("a", 3), DocumentChange::delete("b")]).unwrap();
+    assert_eq!(numbers(&url, &index), [3]);
+}

@@ -1,6 +1,7 @@
 //! A table's definition, whether it can be captured, and which of its changes the log does not show.
 
 use super::session::{Row, Session, identifier, literal};
+use super::versions::{self, Versions};
 use super::{fatal, unavailable};
 use crate::change::{Capture, Cell, Column, Identity, Notation};
 use keystead_connectors::connector_support::{listed, quoted};
@@ -21,7 +22,7 @@ pub(super) struct Definition {
     pub(super) is_full: bool,
     /// For the table or each partition, by object id: its file number, and the transactions that attached it.
     pub(super) files: BTreeMap<u32, (u32, String)>,
-    /// Changes when a captured column is altered.
+    /// The text of its [`Versions`].
     pub(super) column_versions: String,
     /// Changes when the publication may have left out changes.
     pub(super) publication_version: String,
@@ -45,7 +46,8 @@ pub(super) fn table_name(capture: &Capture) -> String {
 const TABLES: &str = "SELECT c.oid, c.relkind, c.relreplident, c.relfilenode, c.relpersistence = 'p', \
     greatest(c.reltuples, 0)::int8, EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid), row_security_active(c.oid), \
     (SELECT string_agg(xmin::text, ',' ORDER BY inhrelid) FROM pg_inherits \
-        WHERE inhrelid = ANY (ARRAY(SELECT pg_partition_ancestors(c.oid)::oid))) \
+        WHERE inhrelid = ANY (ARRAY(SELECT pg_partition_ancestors(c.oid)::oid))), \
+    nullif(c.reltoastrelid, 0), (SELECT min(oid) FROM pg_publication_rel WHERE prrelid = c.oid) \
     FROM (SELECT 0, $1 UNION ALL SELECT 1, relid FROM pg_partition_tree($1) WHERE isleaf AND level > 0) t(n, id) \
     JOIN pg_class c ON c.oid = t.id ORDER BY n";
 
@@ -151,30 +153,45 @@ impl Definition {
             let remedy = format!("run ALTER TABLE {} REPLICA IDENTITY FULL, also for any partitions", capture.name());
             return Err(fatal(format!("the table {} has no key that the log would give", capture.name()), remedy));
         }
+        let attributes: Vec<_> = read.iter().map(|at| attribute(&columns[*at], capture)).collect::<Result<_>>()?;
+        let column_versions = versions::read(
+            session,
+            read.iter().map(|at| columns[*at].text(7)),
+            attributes.iter().map(|attribute| attribute.type_id),
+            stored().map(|row| (row.text(0), [row.get(9), row.get(10)])),
+        )?;
         Ok(Definition {
             id: tables[0].number(0)?,
-            attributes: read.iter().map(|at| attribute(&columns[*at], capture)).collect::<Result<_>>()?,
+            attributes,
             key: key.iter().filter_map(|key| read.iter().position(|at| at == key)).collect(),
             is_partitioned: tables[0].text(1) == "p",
             is_full,
             files: stored()
                 .map(|row| Ok((row.number(0)?, (row.number(3)?, row.text(8).to_owned()))))
                 .collect::<Result<_>>()?,
-            column_versions: Vec::from_iter(read.iter().map(|at| columns[*at].text(7))).join(","),
+            column_versions,
             publication_version: String::new(),
             estimated_rows: stored().map(|row| row.number::<u64>(5)).sum::<Result<_>>()?,
         })
+    }
+
+    /// Whether the log has had every write between this definition and a newer one, and its values still mean the same.
+    pub(super) fn is_logged_until(&self, new: &Definition) -> bool {
+        let (before, after) = (Versions::parse(&self.column_versions), Versions::parse(&new.column_versions));
+        let mut rewritten = self.files.iter().filter(|(id, old)| new.files.get(id).is_some_and(|new| new.0 != old.0));
+        (self.id, &self.publication_version) == (new.id, &new.publication_version)
+            && before.has_types_of(&after)
+            && rewritten.all(|(id, _)| before.stayed_logged(&after, *id))
     }
 
     /// Whether the log has had every change to the rows between this definition and a newer one.
     pub(super) fn continues_as(&self, new: &Definition, session: &Session) -> Result<bool> {
         let has_files = self.files.iter().all(|(id, file)| new.files.get(id) == Some(file));
         // The log has a table's TRUNCATE, but not a partition's, nor the rewrite for a changed column.
-        let is_rewritten = !has_files && (self.is_partitioned || self.column_versions != new.column_versions);
-        if is_rewritten
-            || (self.id, &self.attributes, &self.key) != (new.id, &new.attributes, &new.key)
-            || self.publication_version != new.publication_version
-        {
+        let is_altered =
+            Versions::parse(&self.column_versions).columns != Versions::parse(&new.column_versions).columns;
+        let is_rewritten = !has_files && (self.is_partitioned || is_altered);
+        if is_rewritten || (&self.attributes, &self.key) != (&new.attributes, &new.key) || !self.is_logged_until(new) {
             return Ok(false);
         }
         for attached in new.files.keys().filter(|id| !self.files.contains_key(id)) {

@@ -14,6 +14,7 @@ mod slot;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod versions;
 mod visibility;
 
 use crate::change::{Capture, ChangeLog, ChangeReader};

@@ -1,6 +1,7 @@
 //! Tests against PostgreSQL. They need `eval "$(.ci/servers start postgres)"`.
 #![allow(clippy::disallowed_methods)]
 
+mod definitions;
 mod rows;
 mod slots;
 

@@ -2,6 +2,7 @@
 
 mod backpressure;
 mod backups;
+mod deposed;
 mod errors;
 mod peers;
 mod placement;

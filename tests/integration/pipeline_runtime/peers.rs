@@ -5,6 +5,7 @@ use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::client::{Client, RunningPipeline};
 use keystead::stream::{PipelineReport, StageReport};
 use keystead::{Grid, GridBuilder};
+use std::sync::mpsc::{Sender, channel};
 use tokio::runtime::{Builder, Runtime};
 
 pub const PARTITIONS: u32 = 8;
@@ -54,6 +55,13 @@ impl Peers {
         if let Some((_, runtime)) = self.running[at].take() {
             runtime.shutdown_background();
         }
+    }
+
+    /// Stops a peer's tasks, as a long pause of its machine would, until the result is dropped.
+    pub fn freeze(&self, at: usize) -> Sender<()> {
+        let (guard, released) = channel();
+        self.running[at].as_ref().expect("runs").1.spawn(async move { released.recv() });
+        guard
     }
 
     pub fn grid(&self, at: usize) -> &Grid {

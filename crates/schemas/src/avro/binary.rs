@@ -3,33 +3,75 @@
 use super::schema::{Id, Node, Schema};
 use crate::errors::bad;
 use keystead_stream::{Error, Result};
+use std::cell::Cell;
 
 /// Records, arrays, maps and unions each count as a level.
 pub(crate) const MAX_DEPTH: usize = 64;
 /// Nulls and empty records take no bytes, so the input's size alone does not limit their number.
 const FREE_VALUES: usize = 4_096;
 const VALUES_PER_BYTE: usize = 16;
+/// In one message or record. A value takes some 50 bytes in memory, so these bound what a large input can stand for.
+const MAX_VALUES: usize = 4_000_000;
+const MAX_EMPTY_ELEMENTS: usize = 100_000;
+/// The library copies a field's name into each record, so this much of a name counts as a value.
+const NAME_BYTES_PER_VALUE: usize = 64;
 
 #[cold]
 pub(crate) fn damaged(why: &str) -> Error {
     bad(format!("the data is not Avro of the expected schema: {why}"), "check the format and the writer's schema")
 }
 
+#[cold]
+fn too_many(what: String) -> Error {
+    let remedy = "write shorter arrays and maps, in more messages or records; or check that the schema is the writer's";
+    bad(format!("the Avro data has too many {what}"), remedy)
+}
+
+/// What a message or record may still take in memory.
+pub(crate) struct Room {
+    values: Cell<usize>,
+    empty_elements: usize,
+}
+
+impl Room {
+    /// For input that is only passed over.
+    pub(crate) fn unlimited() -> Room {
+        Room { values: Cell::new(usize::MAX), empty_elements: usize::MAX }
+    }
+
+    #[inline]
+    pub(crate) fn take(&self, values: usize) -> Result<()> {
+        let exceeded = || too_many(format!("values: a message or record may have {MAX_VALUES}"));
+        self.values.get().checked_sub(values).map(|rest| self.values.set(rest)).ok_or_else(exceeded)
+    }
+
+    fn take_empty_element(&mut self) -> Result<()> {
+        self.empty_elements = self.empty_elements.checked_sub(1).ok_or_else(|| {
+            too_many(format!("elements that take no bytes: a message or record may have {MAX_EMPTY_ELEMENTS}"))
+        })?;
+        Ok(())
+    }
+}
+
 pub(crate) struct Input<'a> {
     pub(crate) rest: &'a [u8],
     /// How many more values may be read.
     pub(crate) allowance: usize,
+    pub(crate) room: Room,
 }
 
 impl<'a> Input<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Input { rest: bytes, allowance: FREE_VALUES + bytes.len().saturating_mul(VALUES_PER_BYTE) }
+        let room = Room { values: Cell::new(MAX_VALUES), empty_elements: MAX_EMPTY_ELEMENTS };
+        Input { rest: bytes, allowance: FREE_VALUES + bytes.len().saturating_mul(VALUES_PER_BYTE), room }
     }
 
     #[inline]
     pub(crate) fn count_value(&mut self) -> Result<()> {
-        self.allowance = self.allowance.checked_sub(1).ok_or_else(|| damaged("it has too many values for its size"))?;
-        Ok(())
+        self.allowance = self.allowance.checked_sub(1).ok_or_else(|| {
+            too_many(format!("values for its size: it may have {FREE_VALUES}, and {VALUES_PER_BYTE} for each byte"))
+        })?;
+        self.room.take(1)
     }
 
     #[inline]
@@ -80,7 +122,13 @@ impl<'a> Input<'a> {
                 count @ ..0 => self.length().map(|_| count)?,
                 count => count,
             };
-            (0..count.unsigned_abs()).try_for_each(|_| each(self))?;
+            for _ in 0..count.unsigned_abs() {
+                let before = self.rest.len();
+                each(self)?;
+                if self.rest.len() == before {
+                    self.room.take_empty_element()?;
+                }
+            }
         }
     }
 
@@ -101,7 +149,10 @@ impl<'a> Input<'a> {
             Node::Array(item) => self.items(|input| inner(input, item)),
             Node::Map(value) => self.items(|input| input.bytes(None).and_then(|_| inner(input, value))),
             Node::Union(branches) => self.choice(branches).and_then(|branch| inner(self, branch)),
-            Node::Record(_, fields) => fields.iter().try_for_each(|field| inner(self, &field.node)),
+            Node::Record(_, fields) => fields.iter().try_for_each(|field| {
+                self.room.take(field.name.len() / NAME_BYTES_PER_VALUE)?;
+                inner(self, &field.node)
+            }),
         }
     }
 

@@ -156,7 +156,7 @@ impl Parsed {
         if writer.document.text != self.document.text {
             let written = ResolvedSchema::new_with_schemata(schemata()).map_err(unfit)?;
             let own = ResolvedSchema::new(&self.schema).map_err(unfit)?;
-            let resolver = Resolver { written: written.get_names(), own: own.get_names() };
+            let resolver = Resolver { written: written.get_names(), own: own.get_names(), room: &input.room };
             value = resolver.resolve(value, &writer.schema, &self.schema)?;
         }
         apache_avro::from_value(&value).map_err(unfit)

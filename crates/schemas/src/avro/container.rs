@@ -1,6 +1,6 @@
 //! Avro's object container files: a header with the schema, then compressed blocks of records.
 
-use super::binary::{Input, long_from, put_bytes, put_long};
+use super::binary::{Input, Room, long_from, put_bytes, put_long};
 use super::schema::Schema;
 use crate::errors::{fatal, shown};
 use crate::registry::MAX_SCHEMA_BYTES;
@@ -172,8 +172,13 @@ impl<R: BufRead> Reader<R> {
             let Some(block) = self.next_block()? else { return Ok(None) };
             self.enter(block)?;
         }
-        let mut input = Input { rest: &self.block[self.block.len() - self.bytes..], allowance: self.allowance };
-        input.skip(&self.schema, self.schema.root, 0).map_err(|error| unreadable(error.cause()))?;
+        // A record that lacks room is a bad row when it is decoded, which the job can get past.
+        let rest = &self.block[self.block.len() - self.bytes..];
+        let mut input = Input { rest, allowance: self.allowance, room: Room::unlimited() };
+        input.skip(&self.schema, self.schema.root, 0).map_err(|error| match input.allowance {
+            0 => unreadable(error.cause()).with_remedy(error.remedy()),
+            _ => unreadable(error.cause()),
+        })?;
         let size = self.bytes - input.rest.len();
         if size.max(self.allowance - input.allowance) > MAX_RECORD_BYTES {
             return Err(unreadable(format!("a record has more than {MAX_RECORD_BYTES} bytes or values")));

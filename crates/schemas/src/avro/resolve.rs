@@ -3,6 +3,7 @@
 //! The library alone would choose the first branch of a union whose fields fit, whatever its name. So it gets only the
 //! values that have no parts, and defaults.
 
+use super::binary::Room;
 use super::codec::unfit;
 use apache_avro::Schema;
 use apache_avro::schema::{NamesRef, RecordField, RecordSchema};
@@ -13,6 +14,8 @@ use keystead_stream::Result;
 pub(super) struct Resolver<'a> {
     pub(super) written: &'a NamesRef<'a>,
     pub(super) own: &'a NamesRef<'a>,
+    /// For defaults, which the input does not have.
+    pub(super) room: &'a Room,
 }
 
 impl Resolver<'_> {
@@ -60,7 +63,7 @@ impl Resolver<'_> {
                     let value = std::mem::replace(&mut values[at].1, Value::Null);
                     self.resolve(value, &written.fields[at].schema, &field.schema)?
                 }
-                None => self.default(field)?,
+                None => self.room.take(1).and_then(|()| self.default(field))?,
             };
             Ok((field.name.clone(), value))
         };

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::AvroCodec;
+use crate::avro::binary::{put_bytes, put_long};
 use crate::rows::AvroRows;
 use serde_json::json;
 
@@ -274,4 +275,56 @@ fn a_sign_after_the_point_is_not_a_decimal() {
     let decimal = |bytes| read(plain(r#""string""#, &[]), &columns([("a", SqlType::Decimal(4, 2))]), bytes);
     assert_eq!(decimal(b"\x06-.5").unwrap(), "-0.50");
     assert_fails(decimal(b"\x06.-5"), ErrorKind::BadInput, "cannot be read");
+}
+
+/// The schema and the bytes of a record whose array has this many elements, and whose padding allows that number.
+pub(super) fn padded_array(items: &serde_json::Value, element: &[u8], count: usize) -> (String, Vec<u8>) {
+    let fields = json!([{"name": "a", "type": {"type": "array", "items": items}}, {"name": "pad", "type": "bytes"}]);
+    let mut bytes = Vec::new();
+    put_long(&mut bytes, count as i64);
+    bytes.extend(element.repeat(count));
+    bytes.push(0);
+    put_bytes(&mut bytes, &vec![0; 1 << 19]);
+    (record(fields), bytes)
+}
+
+/// A record that is read only for its errors.
+#[derive(serde::Deserialize)]
+pub(super) struct Anything {}
+
+#[test]
+fn padding_does_not_buy_room_for_elements_that_take_no_bytes() {
+    let column = columns([("a", SqlType::Array(Box::new(SqlType::Bytes)))]);
+    for items in [json!("null"), json!({"type": "fixed", "name": "f", "size": 0})] {
+        let (schema, most) = padded_array(&items, b"", 100_000);
+        let (reader, codec) = (Arc::new(plain(&schema, &[])).reader(column.clone()), AvroCodec::new(&schema).unwrap());
+        assert!(reader(&most).is_ok() && codec.decode::<Anything>(&most).is_ok());
+        let (more, said) = (padded_array(&items, b"", 100_001).1, "no bytes: a message or record may have 100000");
+        assert_fails(reader(&more), ErrorKind::BadInput, said);
+        assert_fails(codec.decode::<Anything>(&more), ErrorKind::BadInput, said);
+    }
+}
+
+#[test]
+fn the_values_of_a_message_are_limited_whatever_makes_them() {
+    let nulls = |count: usize, name: &str| {
+        let field = |at| json!({"name": format!("{name}{at}"), "type": "null", "default": null});
+        json!({"type": "record", "name": "r", "fields": Vec::from_iter((0..count).map(field))})
+    };
+    let said = "a message or record may have 4000000";
+    let entries = json!({"type": "map", "values": nulls(1_000, "f")});
+    let long_names = nulls(100, &"f".repeat(1_000));
+    for (items, element) in [(entries, &[2, 0, 0][..]), (long_names.clone(), b"")] {
+        let (schema, bytes) = padded_array(&items, element, 4_001);
+        assert_fails(read(plain(&schema, &[]), &columns([("a", SqlType::Null)]), &bytes), ErrorKind::BadInput, said);
+        assert_fails(AvroCodec::new(&schema).unwrap().decode::<Anything>(&bytes), ErrorKind::BadInput, said);
+    }
+    // The writer's values leave little room for the fields that only the reader has.
+    let (writer, bytes) = padded_array(&long_names, b"", 2_498);
+    let own = padded_array(&nulls(10, "g"), b"", 1).0;
+    assert_fails(decode::<Anything>(&writer, &own, &bytes), ErrorKind::BadInput, said);
+    let (writer, bytes) = padded_array(&nulls(1, "f"), b"", 4_001);
+    let row = SqlType::Row(Vec::from_iter((0..1_000).map(|at| Column::new(format!("f{at}"), SqlType::Int))));
+    let column = columns([("a", SqlType::Array(Box::new(row)))]);
+    assert_fails(Arc::new(plain(&writer, &[])).reader(column)(&bytes), ErrorKind::BadInput, said);
 }

@@ -1,7 +1,8 @@
 //! Avro's container files in the Rust API.
 
+use super::avro::{Anything, padded_array};
 use super::*;
-use crate::avro::container::Reader;
+use crate::avro::container::{self, Reader};
 use crate::{AvroCompression, AvroFiles, ToAvroFiles};
 use keystead_stream::{BatchId, Next, Sink, Source, Timestamp};
 
@@ -58,4 +59,21 @@ fn a_damaged_file_is_never_a_bad_row() {
             Err(error) => assert_eq!(error.kind(), ErrorKind::Fatal),
         }
     }
+}
+
+#[test]
+fn a_record_with_too_many_elements_that_take_no_bytes_is_a_bad_row() {
+    let records = [100_001, 1].map(|count| padded_array(&"null".into(), b"", count));
+    let (schema, dir) = (&records[0].0, tempfile::tempdir().unwrap());
+    let file = container::write(schema, AvroCompression::Deflate, &records, |(_, bytes), out| {
+        out.extend(bytes);
+        Ok(())
+    });
+    std::fs::write(dir.path().join("a.avro"), file.unwrap()).unwrap();
+    let mut reader = AvroFiles::<Anything>::new(dir.path(), schema).unwrap().open(0, None).unwrap();
+    let mut rows = std::iter::repeat_with(|| reader.next(Timestamp::MAX).unwrap())
+        .filter(|it| !matches!(it, Next::Commit | Next::Pending));
+    let Some(Next::Bad { error, .. }) = rows.next() else { panic!("no bad row") };
+    assert_fails::<()>(Err(error), ErrorKind::BadInput, "take no bytes");
+    assert!(matches!(rows.next(), Some(Next::Event(_))));
 }

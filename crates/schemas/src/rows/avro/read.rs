@@ -161,6 +161,8 @@ impl Step {
                 scalar::map(entries, ty)
             }
             Step::Record(fields, start) => {
+                // Columns that the writer lacks take memory too.
+                input.room.take(start.len().saturating_sub(fields.len()))?;
                 let (columns, mut row) = (ty.fields(), start.clone());
                 for (at, step) in fields {
                     match *at {

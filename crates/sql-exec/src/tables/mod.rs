@@ -179,24 +179,6 @@ fn table_of(op: &Op) -> Option<&Table> {
     }
 }
 
-/// Whether a node has a connector, secret, format, metadata or file sink that peers of 0.1.1 would refuse or misread.
-fn has_new_connector(op: &Op) -> bool {
-    let is_new = |table: &Table| {
-        secrets::has_any(table)
-            || table.has_schema_format()
-            || matches!(table.connector(), "http" | "http-sink" | "http-async-sink" | "rest-lookup" | "iceberg")
-            || table.option("url").is_some_and(|url| url.starts_with("jdbc:mysql:") || url.starts_with("jdbc:mariadb:"))
-    };
-    match op {
-        _ if table_of(op).is_some_and(is_new) => true,
-        Op::Scan(scan) => {
-            changelog::is_binlog(&scan.table) || scan.table.metadata.iter().any(|(key, _)| scan.table.is_of_format(key))
-        }
-        Op::Insert(table) => changelog::is_binlog(table) || rolls_files(table),
-        _ => false,
-    }
-}
-
 /// What can be done with a table.
 pub fn capabilities(table: &Table) -> Result<Capabilities> {
     connectors::find(table)?.capabilities(&Resolver::placeholders(table))

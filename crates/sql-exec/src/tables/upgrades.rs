@@ -1,8 +1,9 @@
-//! The options that the planner gives to tables and that peers of 0.1.1 ignore.
+//! What peers of 0.1.1 lack, and the options that the planner gives to tables and that such peers ignore.
 //!
 //! A plan has them only if no such peer is a member. Its format then keeps one that comes back from running it.
 
-use super::{Table, writers};
+use super::connectors::filesystem;
+use super::{Table, changelog, secrets, table_of, writers};
 use crate::aggregates::{LATER, SORTED};
 use crate::data::SqlType;
 use crate::expr::Expr;
@@ -35,6 +36,37 @@ pub fn add_array_option(table: &mut Table) {
     }
 }
 
+/// What a peer of 0.1.1 lacks of a table. It checks options only when it defines or writes a table, so it would ignore
+/// them in a stored one or in a plan, and its `SHOW CREATE TABLE` would print the new kinds of credentials.
+pub fn lacking_in(table: &Table) -> Option<String> {
+    let (connector, url) = (table.connector(), table.option("url").unwrap_or_default());
+    let is_new_option = |name: &&String| match name.strip_prefix("key.").or(name.strip_prefix("value.")).unwrap_or(name)
+    {
+        "csv.header" => true,
+        "json.read-arrays" => table.flag(name).ok().flatten() == Some(true),
+        _ if name.starts_with("scan.watermark.alignment.") => true,
+        _ if connector == "filesystem" => filesystem::is_new_option(name),
+        _ => connector == "jdbc" && *name == "sink.delivery-guarantee",
+    };
+    Some(match connector {
+        _ if secrets::has_any(table) => "secrets".to_owned(),
+        "http" | "http-sink" | "http-async-sink" | "rest-lookup" | "iceberg" | "postgres-cdc" | "mysql-cdc" => {
+            format!("the connector '{connector}'")
+        }
+        "jdbc" if url.starts_with("jdbc:mysql:") || url.starts_with("jdbc:mariadb:") => "MySQL and MariaDB".to_owned(),
+        _ if table.has_schema_format() => "Avro and Protobuf".to_owned(),
+        _ if changelog::is_binlog(table) => format!("the format '{}'", table.value_format()),
+        _ => match table.metadata.iter().find(|(key, _)| table.is_of_format(key)) {
+            Some((key, _)) => format!("the metadata '{key}'"),
+            None => format!("the option '{}'", table.options.keys().find(is_new_option)?),
+        },
+    })
+}
+
+fn lacking_in_tables(nodes: &[Node]) -> Option<String> {
+    nodes.iter().filter_map(|node| table_of(&node.op)).find_map(lacking_in)
+}
+
 /// A part of the query for which 0.1.1 has no operator.
 pub fn new_query_form(nodes: &[Node]) -> Option<&'static str> {
     nodes.iter().find_map(|node| match &node.op {
@@ -43,7 +75,7 @@ pub fn new_query_form(nodes: &[Node]) -> Option<&'static str> {
         Op::Watermark => Some("CURRENT_WATERMARK"),
         Op::Retime { .. } => Some("the right side's time after an interval join"),
         Op::LookupJoin(join) if join.table.connector() == "filesystem" => Some("lookups in files"),
-        Op::Scan(scan) if super::changelog::is_direct(&scan.table) => Some("change capture"),
+        Op::Scan(scan) if changelog::is_direct(&scan.table) => Some("change capture"),
         _ if has_multiset(node) => Some("the type MULTISET"),
         _ => None,
     })
@@ -63,7 +95,7 @@ pub fn lacking(nodes: &[Node], functions: &Functions) -> Option<String> {
         "periods overlap" => "OVERLAPS".to_owned(),
         _ => format!("this use of {}", name.to_uppercase()),
     };
-    new_query_form(nodes).map(str::to_owned).or_else(|| function.map(words))
+    new_query_form(nodes).map(str::to_owned).or_else(|| lacking_in_tables(nodes)).or_else(|| function.map(words))
 }
 
 fn aggregates(op: &Op) -> Vec<&Aggregate> {
@@ -102,14 +134,11 @@ fn has_multiset(node: &Node) -> bool {
 
 /// The oldest format whose peers give these nodes their meaning.
 pub fn format(nodes: &[Node]) -> u32 {
-    let reads_arrays = scanned(nodes).filter_map(array_option).any(|(_, value)| value == Some(true));
     let has_new_stages = nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)) || node.op.runs_in_workers());
     if crate::plan::zones::has_any(nodes) {
         return EXTENDED_FORMAT;
     }
-    let has_new_connector = nodes.iter().any(|node| super::has_new_connector(&node.op));
-    if has_new_connector
-        || reads_arrays
+    if lacking_in_tables(nodes).is_some()
         || has_new_stages
         || new_query_form(nodes).is_some()
         || writers::all(nodes).any(|writer| writer.id.is_some())

@@ -1,6 +1,7 @@
 //! The grid as one caller may use it. Sessions have no other way to the [`Host`], so every call is checked.
 
 use super::access::{self, Caller, Need, Resource, Role};
+use super::objects::Stored;
 use super::restore::Savepoint;
 use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, Source, Store, job};
 use crate::data::{Column, Row, Value};
@@ -177,8 +178,8 @@ impl Guard {
     }
 
     pub(super) async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()> {
-        // This type would keep a peer of 0.1.1 from reading the catalogue, and the other way shuts such peers out.
-        if new.is_some_and(|json| json.contains(r#"{"multiset":"#)) && self.host.store().is_some() {
+        // The other way shuts peers of 0.1.1 out, so that none comes back to this definition.
+        if new.is_some_and(Stored::is_too_new) && self.host.store().is_some() {
             return self.replace_objects(&format!("table:{name}"), &[(name, old, new)]).await;
         }
         self.check(Role::Admin, &Resource::Grid)?;

@@ -10,7 +10,7 @@ use crate::data::Column;
 use crate::functions::Functions;
 use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
-use crate::tables::{Table, managed};
+use crate::tables::{Table, managed, upgrades};
 use keystead_index::Definition as Index;
 use keystead_sql_exec::plan::zones;
 use keystead_stream::ErrorKind;
@@ -85,6 +85,11 @@ impl Stored {
         matches!(&self.entry, Entry::Table(entry) if managed::is_managed(&entry.table))
     }
 
+    /// Whether a peer of 0.1.1 would misread a definition, or could not read the catalogue that has it.
+    pub(super) fn is_too_new(text: &str) -> bool {
+        text.contains(r#"{"multiset":"#) || Stored::decode("", text).is_ok_and(|it| lacking_in(&it.entry).is_some())
+    }
+
     fn decode(name: &str, text: &str) -> Result<Stored> {
         serde_json::from_str(text).ok().filter(|stored: &Stored| stored.format == FORMAT).ok_or_else(|| {
             Error::new(ErrorKind::Fatal, format!("the definition of {name} cannot be read"), "upgrade this peer")
@@ -138,6 +143,14 @@ impl Objects {
     pub(super) fn definition(&self, name: &str) -> Option<&str> {
         self.definitions.get(name).map(String::as_str)
     }
+}
+
+fn lacking_in(entry: &Entry) -> Option<String> {
+    if let Entry::Table(entry) = entry { upgrades::lacking_in(&entry.table) } else { None }
+}
+
+pub(super) fn older_peers_lack(what: &str) -> Error {
+    crate::syntax::refuse(format!("a peer still runs 0.1.1, which lacks {what}"), "upgrade every peer first").into()
 }
 
 pub(super) fn keyword(kind: ObjectKind) -> String {
@@ -231,6 +244,11 @@ impl Session {
         self.shared.host.check(Role::Admin, &Resource::Grid)
     }
 
+    /// A temporary table needs this too, since its client may take it to any peer.
+    pub(super) fn check_older_peers(&self, entry: &Entry) -> Result<()> {
+        lacking_in(entry).filter(|_| self.shared.host.has_older_peers()).map_or(Ok(()), |it| Err(older_peers_lack(&it)))
+    }
+
     pub(super) async fn create(
         &mut self,
         statement: &Statement,
@@ -269,6 +287,7 @@ impl Session {
             self.check_definition(&like.text, objects.catalog.find(like)?, &objects.catalog)?;
         }
         let entry = self.define(&self.with_derived_columns(create.clone()).await?, &objects).await?;
+        self.check_older_peers(&entry)?;
         if let Entry::Table(entry) = &entry
             && is_external(&entry.table)
         {
@@ -375,6 +394,12 @@ mod tests {
         let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
         let golden = [&GOLDEN[..GOLDEN.len() - 1], r#","zoned":{"zoned.ts":"true"}}"#].concat();
         assert_eq!(Stored::new(entry, None).encode(), Ok(golden));
+    }
+
+    #[test]
+    fn a_definition_that_older_peers_would_misread_shuts_them_out() {
+        assert!(!Stored::is_too_new(GOLDEN));
+        assert!(Stored::is_too_new(&GOLDEN.replace(r#""datagen""#, r#""filesystem","csv.header":"true""#)));
     }
 
     #[test]

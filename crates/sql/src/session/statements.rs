@@ -247,8 +247,7 @@ impl Session {
             first.is_downgraded = true;
             return Ok(first);
         } else if let Some(form) = missing {
-            let cause = format!("a peer still runs 0.1.1, which lacks {form}");
-            return Err(crate::syntax::refuse(cause, "upgrade every peer first").into());
+            return Err(super::objects::older_peers_lack(&form));
         }
         host.permit(plan, |table| objects.is_stored(table))
     }

@@ -17,7 +17,7 @@ impl Session {
         Ok(done.map_err(|error| Error::new(ErrorKind::Panicked, error.to_string(), ""))??)
     }
 
-    /// Checks that a table's secrets exist and suit their options. So no table refers to one beside a peer of 0.1.1.
+    /// Checks that a table's secrets exist and suit their options.
     pub(in crate::session) async fn check_secrets(&self, table: Table) -> Result<()> {
         self.blocking(move |resolver| resolver.once(&table, tables::check)).await
     }

@@ -116,6 +116,65 @@ async fn older_peers_get_no_table_with_a_multiset_and_no_lookup_in_files() {
     }
 }
 
+/// Runs a script beside older peers, where it must be refused for this reason, and after the upgrade.
+async fn assert_needs_upgrade(script: &str, lacking: &str) {
+    let grid = Arc::new(Grid { has_older_peers: true.into(), ..Grid::default() });
+    let Err(error) = run(&grid, script).await else { panic!("accepted: {script}") };
+    assert!(error.to_string().contains(&format!("0.1.1, which lacks {lacking}")), "{script}: {error}");
+    grid.has_older_peers.store(false, Relaxed);
+    assert_eq!(run(&grid, script).await.err(), None, "{script}");
+}
+
+const FILES: &str = "'connector' = 'filesystem', 'path' = 'unused'";
+const JDBC: &str = "'connector' = 'jdbc', 'table-name' = 't'";
+
+#[tokio::test]
+async fn no_table_that_older_peers_would_misread_is_defined_beside_them() {
+    let log =
+        "'hostname' = 'db.invalid', 'username' = 'u', 'password' = 'p', 'database-name' = 'd', 'table-name' = 't'";
+    let aligned = "'scan.watermark.alignment.group' = 'g', 'scan.watermark.alignment.max-drift' = '1 s'";
+    let postgres = format!("{JDBC}, 'url' = 'jdbc:postgresql://db.invalid/d'");
+    for (options, lacking) in [
+        (format!("'connector' = 'postgres-cdc', {log}"), "the connector 'postgres-cdc'"),
+        (format!("'connector' = 'mysql-cdc', {log}"), "the connector 'mysql-cdc'"),
+        ("'connector' = 'http', 'format' = 'json', 'url' = 'http://web.invalid/'".to_owned(), "the connector 'http'"),
+        (format!("{JDBC}, 'url' = 'jdbc:mariadb://db.invalid/d'"), "MySQL"),
+        (format!("{postgres}, 'sink.delivery-guarantee' = 'at-least-once'"), "the option 'sink.delivery-guarantee'"),
+        (format!("{FILES}, 'format' = 'avro'"), "Avro"),
+        (format!("{FILES}, 'format' = 'canal-json'"), "the format 'canal-json'"),
+        (format!("{FILES}, 'format' = 'csv', 'csv.header' = 'false'"), "the option 'csv.header'"),
+        (format!("{FILES}, 'format' = 'json', 'json.read-arrays' = 'true'"), "the option 'json.read-arrays'"),
+        (format!("{FILES}, 'format' = 'csv', 'auto-compaction' = 'true'"), "the option 'auto-compaction'"),
+        (format!("'connector' = 'datagen', {aligned}"), "the option 'scan.watermark.alignment.group'"),
+    ] {
+        let script = format!("CREATE TEMPORARY TABLE t (n INT PRIMARY KEY NOT ENFORCED) WITH ({options})");
+        assert_needs_upgrade(&script, lacking).await;
+    }
+    let known = format!(
+        "CREATE TEMPORARY TABLE a (n INT) WITH ({postgres}, 'lookup.cache' = 'NONE');
+         CREATE TEMPORARY TABLE b (n INT) WITH ({FILES}, 'format' = 'csv', 'csv.write-header' = 'true',
+           'sink.rolling-policy.rollover-interval' = '1 s'); EXPLAIN INSERT INTO b SELECT * FROM a"
+    );
+    run(&Arc::new(Grid { has_older_peers: true.into(), ..Grid::default() }), &known).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_hint_gives_older_peers_a_job_that_they_would_misread() {
+    let tables = format!(
+        "CREATE TEMPORARY TABLE f (n INT) WITH ({FILES}, 'format' = 'csv');
+         CREATE TEMPORARY TABLE j (n INT) WITH ({JDBC}, 'url' = 'jdbc:postgresql://db.invalid/d')"
+    );
+    for (source, sink, lacking) in [
+        ("'csv.header' = 'true'", "'username' = 'u'", "the option 'csv.header'"),
+        ("'format' = 'avro'", "'username' = 'u'", "Avro"),
+        ("'format' = 'csv'", "'url' = 'jdbc:mysql://db.invalid/d'", "MySQL"),
+        ("'format' = 'csv'", "'password' = SECRET s", "secrets"),
+    ] {
+        let insert = format!("INSERT INTO j /*+ OPTIONS({sink}) */ SELECT * FROM f /*+ OPTIONS({source}) */");
+        assert_needs_upgrade(&format!("{tables}; EXPLAIN {insert}"), lacking).await;
+    }
+}
+
 #[tokio::test]
 async fn a_batch_query_sends_older_peers_only_what_they_evaluate_alike() {
     let kept =

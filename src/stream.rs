@@ -10,4 +10,4 @@ pub use keystead_runtime::{
 };
 pub use keystead_stream::*;
 
-pub(crate) use keystead_runtime::{Kinds, SavepointSettings, builtin};
+pub(crate) use keystead_runtime::{Kinds, SavepointSettings, builtin, cancel_warning};

@@ -26,12 +26,31 @@ impl SecurityArgs {
         self.connect_with(connection, ClientConfig { ack, ..ClientConfig::default() })
     }
 
+    /// Connects a client whose peer may itself wait this long for another system, on top of the timeout.
+    pub(super) fn connect_patient<'a>(&'a self, connection: &'a Connection, wait: Duration) -> Connecting<'a> {
+        let config = ClientConfig::default();
+        self.connect_waiting(
+            connection,
+            ClientConfig { attempt_timeout: config.attempt_timeout + wait, ..config },
+            wait,
+        )
+    }
+
     fn connect_with<'a>(&'a self, connection: &'a Connection, config: ClientConfig) -> Connecting<'a> {
+        self.connect_waiting(connection, config, Duration::ZERO)
+    }
+
+    fn connect_waiting<'a>(
+        &'a self,
+        connection: &'a Connection,
+        config: ClientConfig,
+        wait: Duration,
+    ) -> Connecting<'a> {
         Box::pin(async move {
             let endpoints = endpoints(connection)?;
             let deadline = Duration::from_secs(connection.timeout);
             let connect_deadline = config.connect_deadline.min(deadline);
-            let config = ClientConfig { create_maps: true, deadline, connect_deadline, ..config };
+            let config = ClientConfig { create_maps: true, deadline: deadline + wait, connect_deadline, ..config };
             Client::builder().config(config).options(self.connect_options()?).connect(endpoints).await
         })
     }

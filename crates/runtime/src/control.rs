@@ -6,6 +6,7 @@ use super::runtime::Runtime;
 use super::service::{PipelineService, Push, StateKey};
 use super::{BackupAction, BackupStatus, Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{KeyCodec, MapSpec, redis};
@@ -24,6 +25,8 @@ const MAX_NAME_BYTES: usize = 100;
 const MAX_MAP_NAME_BYTES: usize = 128;
 /// A member that has just started needs a moment to report its version.
 const REPORT_WAIT: Duration = Duration::from_secs(3);
+/// Starts the error of a cancellation's reply, which tells it from the one with which the pipeline had failed.
+const LEFT_BEHIND: &str = "a replication slot may be left";
 
 #[async_trait::async_trait]
 #[keystead_macros::outline]
@@ -65,21 +68,7 @@ impl PipelineService for Runtime {
     }
 
     async fn cancel(&self, name: &str) -> Result<PipelineInfo> {
-        let cluster = &self.env.cluster;
-        cluster.refresh().await?;
-        let mut row = find(&cluster.view(), name)?.row.clone();
-        // First, so that a cancellation which is cut short can be repeated.
-        if let Err(error) = self.release_resources(&row).await {
-            tracing::warn!(pipeline = name, %error, "a cancelled pipeline may have left its replication slot");
-            row.error = Some(error);
-        }
-        let remove =
-            |view: &MetaView| match view.extensions.pipelines.get(name).filter(|each| each.row.launch == row.launch) {
-                Some(present) => pipelines::replace(present, None),
-                None => Ok(Vec::new()),
-            };
-        cluster.change(&remove).await?;
-        Ok(info(&row))
+        self.remove(name, false).await
     }
 
     async fn get_state(&self, name: &str, state: &str, key: StateKey, timeout: Duration) -> Result<StatePage> {
@@ -128,6 +117,26 @@ impl PipelineService for Runtime {
 }
 
 impl Runtime {
+    /// Cancels a pipeline. `keeps_saved` is for taking back a restore: the savepoint's replication slots then stay.
+    pub fn remove<'a>(&'a self, name: &'a str, keeps_saved: bool) -> BoxFuture<'a, Result<PipelineInfo>> {
+        Box::pin(async move {
+            let cluster = &self.env.cluster;
+            cluster.refresh().await?;
+            let mut row = find(&cluster.view(), name)?.row.clone();
+            // First, so that a cancellation which is cut short can be repeated.
+            if let Err(error) = self.release_resources(&row, keeps_saved).await {
+                tracing::warn!(pipeline = name, %error, "a cancelled pipeline may have left its replication slot");
+                row.error = Some(Error { what: format!("{LEFT_BEHIND}: {}", error.what), ..error });
+            }
+            let remove = |view: &MetaView| {
+                let present = view.extensions.pipelines.get(name).filter(|each| each.row.launch == row.launch);
+                present.map_or(Ok(Vec::new()), |present| pipelines::replace(present, None))
+            };
+            cluster.change(&remove).await?;
+            Ok(info(&row))
+        })
+    }
+
     /// Stores a new pipeline's row, provided that the metadata passes `check`.
     pub(super) async fn launch_row(
         &self,
@@ -227,6 +236,12 @@ impl Runtime {
         self.env.cluster.change(&plan).await?;
         Ok(info(&find(&self.env.cluster.view(), name)?.row))
     }
+}
+
+/// What the user must know of a cancellation's reply.
+pub fn cancel_warning(cancelled: &PipelineInfo) -> Option<String> {
+    let Error { what, place, remedy, .. } = cancelled.error.as_ref().filter(|it| it.what.starts_with(LEFT_BEHIND))?;
+    Some(if place.is_empty() { format!("{what}; {remedy}") } else { format!("{what} ({place}); {remedy}") })
 }
 
 pub(super) fn find<'a>(view: &'a MetaView, name: &str) -> Result<&'a Versioned<PipelineRow>> {

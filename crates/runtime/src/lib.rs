@@ -36,7 +36,7 @@ pub(crate) use backup::BackupStatus;
 pub use cluster::Call;
 pub use cluster::Cluster;
 pub use cluster::PlanChange;
-pub use control::{key_codec, new_sink_map};
+pub use control::{cancel_warning, key_codec, new_sink_map};
 pub use host::value_codec;
 pub use keystead_connectors::*;
 pub use keystead_stream::*;

@@ -97,6 +97,7 @@ struct Running {
     launched: Result<Arc<Launched>>,
     _hub: Option<Task>,
     _checkpoints: Option<Task>,
+    _loading: Option<Task>,
     instances: BTreeMap<u32, (RunId, Task)>,
 }
 
@@ -202,7 +203,9 @@ impl Runtime {
     }
 
     fn start(&self, pipeline: &Versioned<PipelineRow>, view: &MetaView) -> Running {
-        let launched = self.dataflow_of(&pipeline.row).map(|dataflow| {
+        let mut loading = None;
+        let launched = self.dataflow_of(&pipeline.row).map(|mut dataflow| {
+            loading = self.hold_resources(&pipeline.row, &mut dataflow).map(spawn);
             let (env, layout) = (self.env.clone(), Arc::new(Layout::new(&pipeline.row, view)));
             let hub = Arc::new(Hub::new(layout.clone(), env.cluster.clone(), env.gates.epoch(&layout)));
             let (pool, (plan, cached_bytes)) = (Pool::new(env.threads.clone()), Default::default());
@@ -222,6 +225,7 @@ impl Runtime {
             launched,
             _hub: hub,
             _checkpoints: checkpoints,
+            _loading: loading,
             instances: BTreeMap::new(),
         }
     }

@@ -11,7 +11,7 @@ use keystead_base::flow::Backoff;
 use keystead_meta::catalog;
 use keystead_meta::pipelines::CONVERSIONS_VERSION;
 use keystead_node::{GridService, Node, Ports};
-use keystead_runtime::{PipelineService, PipelineState, Restore};
+use keystead_runtime::{PipelineService, PipelineState, Restore, cancel_warning};
 use keystead_sql::data::{Column, Row};
 use keystead_sql::session::{self, Entries, Entry, Host, Job, Lease, MapInfo, Outputs, Source, job};
 use keystead_sql_direct::store::Slots;
@@ -258,7 +258,16 @@ impl Host for PeerHost {
     }
 
     async fn cancel(&self, name: &str) -> session::Result<()> {
-        self.call(|node| async move { unless_absent(node.pipelines.cancel(name).await) }).await
+        Host::remove(self, name, false).await.map(drop)
+    }
+
+    async fn remove(&self, name: &str, keeps_saved: bool) -> session::Result<Vec<String>> {
+        self.call(|node| async move {
+            let removed = node.pipelines.remove(name, keeps_saved).await;
+            let warnings = Vec::from_iter(removed.as_ref().ok().and_then(cancel_warning));
+            unless_absent(removed).map(|()| warnings)
+        })
+        .await
     }
 
     async fn savepoint(&self, name: &str, directory: Option<&str>, stop: bool) -> session::Result<String> {

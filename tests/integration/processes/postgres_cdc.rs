@@ -2,8 +2,12 @@
 //! a server of its own, if `.ci/servers start postgres` has shown that this works here.
 #![allow(clippy::disallowed_methods)]
 
+use crate::common::TIMEOUT;
 use crate::common::process::{Peer, keystead, peers};
+use keystead::Grid;
+use keystead::stream::store::{MemoryStores, Moment, Stores};
 use std::process::{Command, Output, Stdio};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 const PASSWORD: &str = "keystead-test-password";
@@ -239,4 +243,221 @@ fn a_local_grid_leaves_no_slot_in_postgres() {
     local.signal("INT").unwrap();
     until(|| local.try_wait().unwrap().map(drop).ok_or_else(|| local.log()));
     assert_eq!(postgres.slots_and_publications(), 0);
+}
+
+/// A grid in this process, whose savepoints can fail to load.
+struct Embedded {
+    client: Client,
+    /// The partition whose data file is to be damaged between its verification and its loading, once.
+    victim: Arc<Mutex<Option<u32>>>,
+    _grid: Grid,
+    _runtime: tokio::runtime::Runtime,
+}
+
+impl Embedded {
+    fn start() -> Embedded {
+        let (plain, victim) = (MemoryStores::default(), Arc::new(Mutex::new(None::<u32>)));
+        let (root, chosen, damaged) = (plain.open("/").unwrap(), victim.clone(), Mutex::new(None::<(String, _)>));
+        let stores = plain.observed(move |moment, path| {
+            let is_victim = |partition: &mut u32| path.ends_with(&format!("-{partition:05}-0.ksdata"));
+            if moment != Moment::AfterRead {
+                return;
+            }
+            let loaded = damaged.lock().unwrap().take_if(|(name, _)| *name == path);
+            if let Some((_, content)) = loaded {
+                root.put(path, content).unwrap();
+                // Meanwhile the other partitions have loaded their files.
+                std::thread::sleep(Duration::from_secs(4));
+            } else if chosen.lock().unwrap().take_if(is_victim).is_some() {
+                *damaged.lock().unwrap() = Some((path.to_owned(), root.get(path).unwrap().unwrap()));
+                root.put(path, "damaged".into()).unwrap();
+            }
+        });
+        let address = format!("127.0.0.1:{}", keystead_testkit::free_ports(1).unwrap()[0]);
+        let builder = Grid::builder().listen(&address).partitions(8).memory().stores(Arc::new(stores));
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        let grid = runtime.block_on(builder.start()).unwrap();
+        runtime.block_on(grid.wait_ready(TIMEOUT)).unwrap();
+        Embedded { client: Client(vec![address]), victim, _grid: grid, _runtime: runtime }
+    }
+}
+
+const SAVEPOINTS: &str = "SET 'execution.checkpointing.savepoint-dir' = '/savepoints';";
+
+impl Client {
+    /// Stops the job of `v`, and returns its savepoint.
+    fn stop(&self) -> String {
+        let rows = self.sql(&format!("{SAVEPOINTS} STOP JOB 'view-v' WITH SAVEPOINT"));
+        rows.lines().last().unwrap().trim_matches('"').to_owned()
+    }
+
+    #[track_caller]
+    fn refusal(&self, arguments: &[&str]) -> String {
+        let output = self.command(arguments);
+        assert!(!output.status.success(), "{arguments:?} has succeeded");
+        String::from_utf8(output.stderr).unwrap()
+    }
+}
+
+fn from(savepoint: &str) -> String {
+    format!("SET 'execution.state-recovery.path' = '{savepoint}';")
+}
+
+/// A view `v` of the ids of a table `t`, with state in every partition.
+fn view_of_ids() -> Option<(Postgres, Embedded)> {
+    let (postgres, grid) = (Postgres::start()?, Embedded::start());
+    postgres.run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM generate_series(1, 40) n");
+    let table = postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED, n INT");
+    grid.client.sql(&format!("{table} CREATE MATERIALIZED VIEW v AS SELECT id FROM t"));
+    grid.client.agrees_with(&postgres, "SELECT id FROM t");
+    Some((postgres, grid))
+}
+
+#[test]
+fn a_view_keeps_its_postgres_slot_when_its_replacement_fails() {
+    let Some((postgres, grid)) = view_of_ids() else { return };
+    // Unless the source is in that partition, it could replace the slot meanwhile, to read a further column.
+    for partition in 0..2 {
+        *grid.victim.lock().unwrap() = Some(partition);
+        let replace = format!("{SAVEPOINTS} CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, n FROM t");
+        let refusal = grid.client.refusal(&["sql", "-e", &replace]);
+        assert!(refusal.contains("the old view continues"), "{refusal}");
+        postgres.run(&format!("DELETE FROM t WHERE id = {partition} + 1"));
+        grid.client.agrees_with(&postgres, "SELECT id FROM t");
+    }
+    grid.client.sql("DROP MATERIALIZED VIEW v");
+    assert_eq!(postgres.slots_and_publications(), 0);
+}
+
+#[test]
+fn a_savepoint_keeps_its_postgres_slot_when_a_job_that_has_not_loaded_it_is_cancelled() {
+    let Some((postgres, grid)) = view_of_ids() else { return };
+    for partition in 0..2 {
+        let savepoint = grid.client.stop();
+        let restore = ["pipeline", "run", "--from-savepoint", &savepoint, "--detach"];
+        *grid.victim.lock().unwrap() = Some(partition);
+        grid.client.refusal(&restore);
+        let warning = String::from_utf8(grid.client.command(&["pipeline", "cancel", "view-v"]).stderr).unwrap();
+        assert_eq!(postgres.slots_and_publications(), 2);
+        assert!(warning.contains("had not loaded its savepoint"), "{warning}");
+        stdout(grid.client.command(&restore));
+        postgres.run(&format!("DELETE FROM t WHERE id = {partition} + 1"));
+        grid.client.agrees_with(&postgres, "SELECT id FROM t");
+    }
+}
+
+#[test]
+fn a_savepoint_keeps_its_postgres_slot_when_a_new_view_fails_after_loading_it() {
+    let Some((postgres, grid)) = view_of_ids() else { return };
+    let (slots, savepoint) = ("SELECT slot_name FROM pg_replication_slots", grid.client.stop());
+    let before = postgres.run(slots);
+    grid.client.sql("CREATE TABLE zeros (id INT PRIMARY KEY); INSERT INTO zeros VALUES (0)");
+    let create = "CREATE MATERIALIZED VIEW w AS SELECT id, COUNT(*) AS n
+        FROM (SELECT id FROM t UNION ALL SELECT 1 / id FROM zeros) GROUP BY id";
+    let refusal = grid.client.refusal(&["sql", "-e", &(from(&savepoint) + create)]);
+    assert!(refusal.contains("by zero"), "{refusal}");
+    assert_eq!(postgres.run(slots), before);
+}
+
+#[test]
+fn a_cancellation_that_cannot_reach_postgres_says_which_slot_is_left() {
+    let Some(postgres) = Postgres::start() else { return };
+    let grid = Embedded::start();
+    postgres.run("CREATE TABLE t (id int PRIMARY KEY)");
+    let views =
+        ["a", "b", "c", "d", "e"].map(|name| format!("CREATE MATERIALIZED VIEW {name} AS SELECT * FROM t;")).concat();
+    grid.client.sql(&(postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED") + &views));
+    until(|| if postgres.slots_and_publications() == 10 { Ok(()) } else { Err("a slot is missing".to_owned()) });
+    let slots = postgres.run("SELECT slot_name FROM pg_replication_slots");
+    stdout(postgres.control("stop"));
+    let warn = |arguments: [&str; 3]| {
+        let output = grid.client.command(&arguments);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let commands = [
+        ["pipeline", "cancel", "view-a"],
+        ["sql", "-e", "STOP JOB 'view-b'"],
+        ["sql", "-e", "DROP MATERIALIZED VIEW c"],
+    ];
+    let warnings = commands.map(warn).concat();
+    assert_eq!(warnings.matches("warning: a replication slot may be left").count(), 3, "{warnings}");
+    let remedy = |slot| format!("pg_drop_replication_slot('{slot}') and DROP PUBLICATION {slot}");
+    assert_eq!(slots.lines().filter(|slot| warnings.contains(&remedy(*slot))).count(), 3, "{warnings}");
+
+    // A server that does not answer takes longer than the command's usual timeout.
+    let silent = std::net::TcpListener::bind(("127.0.0.1", postgres.port)).unwrap();
+    for warning in [["pipeline", "cancel", "view-d"], ["sql", "-e", "STOP JOB 'view-e'"]].map(warn) {
+        assert!(warning.contains("may be left") && warning.contains("pg_drop_replication_slot"), "{warning}");
+    }
+    drop(silent);
+
+    // The error of a failed job is no such warning.
+    grid.client.sql(
+        "CREATE TABLE ticks (n INT) WITH ('connector' = 'datagen');
+         CREATE MATERIALIZED VIEW broken AS SELECT 1 / (n - n) AS x FROM ticks",
+    );
+    let shown = || Some(grid.client.text(&["pipeline", "show", "view-broken"]));
+    until(|| shown().filter(|text| !text.contains("(sql): failed")).map_or(Ok(()), Err));
+    assert_eq!(warn(["pipeline", "cancel", "view-broken"]), "");
+}
+
+#[test]
+fn a_restore_neither_divides_nor_merges_the_tables_of_a_postgres_slot() {
+    const QUERY: &str = "SELECT a.id, b.n FROM a JOIN b ON a.id = b.id";
+    let Some(postgres) = Postgres::start() else { return };
+    let grid = Embedded::start();
+    postgres.run(
+        "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1);
+         CREATE TABLE b (id int PRIMARY KEY, n int); INSERT INTO b VALUES (1, 1)",
+    );
+    grid.client.sql(&postgres.table("a", "id INT PRIMARY KEY NOT ENFORCED"));
+    grid.client.sql(&postgres.table("b", "id INT PRIMARY KEY NOT ENFORCED, n INT"));
+    let set = |[a, b]: [u32; 2]| {
+        format!("ALTER TABLE a SET ('scan.parallelism' = '{a}'); ALTER TABLE b SET ('scan.parallelism' = '{b}');")
+    };
+    let create = format!("CREATE OR REPLACE MATERIALIZED VIEW v AS {QUERY}");
+    for (first, regrouped, alike) in [([1, 1], [1, 2], [2, 2]), ([1, 2], [2, 2], [3, 2])] {
+        grid.client.sql(&(set(first) + &create));
+        grid.client.agrees_with(&postgres, QUERY);
+        let restore = from(&grid.client.stop()) + &create;
+        let refusal = grid.client.refusal(&["sql", "-e", &(set(regrouped) + &restore)]);
+        assert!(refusal.contains("would share its source with other tables than before"), "{refusal}");
+        postgres.run("UPDATE b SET n = n + 1");
+        grid.client.sql(&(set(alike) + &restore));
+        grid.client.agrees_with(&postgres, QUERY);
+        grid.client.sql("DROP MATERIALIZED VIEW v");
+    }
+}
+
+#[test]
+fn an_event_time_is_not_computed_without_a_value_that_postgres_leaves_out() {
+    let Some(postgres) = Postgres::start() else { return };
+    let grid = Embedded::start();
+    postgres.run(
+        "CREATE TABLE t (id int PRIMARY KEY, n int, body text); ALTER TABLE t REPLICA IDENTITY FULL;
+         INSERT INTO t SELECT 1, 1, '2024-01-01 03:10:00' || string_agg(md5(n::text), '') FROM generate_series(1, 300) n",
+    );
+    // Without the value, the row would silently get the other time.
+    let columns = "id INT PRIMARY KEY NOT ENFORCED, n INT, body STRING,
+        ts AS CAST(COALESCE(SUBSTRING(body, 1, 19), '2024-01-01 00:00:00') AS TIMESTAMP(3)), WATERMARK FOR ts AS ts";
+    let query = "SELECT HOUR(window_start) AS h, SUM(n) AS n
+        FROM TABLE(TUMBLE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' HOUR)) GROUP BY window_start, window_end";
+    grid.client.sql(&format!("{} CREATE MATERIALIZED VIEW v AS {query}", postgres.table("t", columns)));
+    until(|| {
+        let is_read = postgres.run("SELECT active FROM pg_replication_slots").ends_with("\nt\n");
+        if is_read { Ok(()) } else { Err("the snapshot has not ended".to_owned()) }
+    });
+    postgres.run("UPDATE t SET n = 2");
+    postgres.run("INSERT INTO t SELECT 2, 1, '2024-01-01 05' || substr(body, 14) FROM t");
+    grid.client.agrees_with(&postgres, "SELECT 3, 2");
+
+    postgres.run("ALTER TABLE t REPLICA IDENTITY DEFAULT; UPDATE t SET n = 3 WHERE id = 2");
+    postgres.run("INSERT INTO t VALUES (3, 1, '2024-01-01 07:00:00')");
+    until(|| {
+        let rows = grid.client.text(&["sql", "--format", "csv", "-e", "SELECT * FROM v"]);
+        assert!(rows.lines().skip(1).eq(["3,2"]), "{rows}");
+        let shown = grid.client.text(&["pipeline", "show", "view-v"]);
+        if shown.contains("an unchanged value that the event time needs") { Ok(()) } else { Err(shown) }
+    });
 }

@@ -120,7 +120,11 @@ impl ChangeLog for PostgresCdc {
 impl ExternalResource for PostgresCdc {
     fn release(&self, checkpoint: &[u8]) -> Result<()> {
         let position = Position::decode(checkpoint)?;
-        let remedy = format!("unless another job uses it, run SELECT pg_drop_replication_slot('{}')", position.slot);
+        let mut remedy =
+            format!("unless another job uses it, run SELECT pg_drop_replication_slot('{}')", position.slot);
+        if position.owns_publication {
+            remedy += &format!(" and DROP PUBLICATION {}", position.publication);
+        }
         let released = Session::open(&self.database).and_then(|session| slot::release(&session, &position));
         released.map_err(|error| error.with_remedy(remedy))
     }

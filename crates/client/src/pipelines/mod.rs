@@ -193,7 +193,8 @@ impl RunningPipeline {
         convert::info_from_wire(reply.await?.pipeline)
     }
 
-    /// Removes the pipeline and deletes its state; what it wrote to maps and files stays. Returns what it was.
+    /// Removes the pipeline and deletes its state; what it wrote to maps and files stays. Returns what it was. If a
+    /// replication slot could not be dropped, its `error` says so.
     ///
     /// # Errors
     /// What the grid answers, or `PeerUnreachable`.

@@ -1,5 +1,6 @@
 //! Inspects and releases what a pipeline's sources keep in other systems, such as replication slots.
 
+use super::savepoint::Probed;
 use super::{Answer, Leader, Probe, Request};
 use crate::errors::coded;
 use crate::runtime::Runtime;
@@ -9,16 +10,27 @@ use futures::future::{BoxFuture, join_all};
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::pipelines::PipelineRow;
-use keystead_stream::engine::{ExternalResource, Role, contain};
+use keystead_stream::ErrorKind;
+use keystead_stream::engine::savepoint::Plan;
+use keystead_stream::engine::{Dataflow, ExternalResource, Role, contain};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Neither a cancellation nor `doctor` may depend on another system's being up.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
+const LOADING_PAUSE: Duration = Duration::from_millis(50);
+/// The remedy if the source itself has not named one.
+const DROP_BY_HAND: &str =
+    "unless a job or savepoint needs it, find it in PostgreSQL's pg_replication_slots and run pg_drop_replication_slot";
 
 type Call<T> = fn(&dyn ExternalResource, &[u8]) -> keystead_stream::Result<T>;
+
+fn have_loaded(shards: &[Probed]) -> bool {
+    shards.iter().all(|shard| shard.is_restored)
+}
 
 impl Runtime {
     /// By node. A peer without the pipeline's code knows none.
@@ -28,18 +40,58 @@ impl Runtime {
         dataflow.map(|dataflow| dataflow.resources).unwrap_or_default()
     }
 
-    /// Pauses a pipeline that has resources, and releases them.
-    pub(crate) async fn release_resources(&self, row: &PipelineRow) -> Result<()> {
-        let resources = self.resources(row);
+    /// Keeps a restored pipeline's sources from their resources until all shards have loaded the savepoint. They would
+    /// move or replace a slot that the savepoint still needs if the restore fails. The result must be run.
+    pub(crate) fn hold_resources(&self, row: &PipelineRow, dataflow: &mut Dataflow) -> Option<BoxFuture<'static, ()>> {
+        let runtime = self.myself.upgrade().filter(|_| row.restore.is_some() && !dataflow.resources.is_empty())?;
+        let (row, is_loaded) = (row.clone(), Arc::new(AtomicBool::new(false)));
+        for node in Vec::from_iter(dataflow.resources.keys().copied()) {
+            let is_loaded = is_loaded.clone();
+            dataflow.guard_source(node, move || {
+                let cause = "the source waits until all partitions have loaded the savepoint";
+                let waits = || keystead_stream::Error::new(ErrorKind::Unavailable, cause);
+                is_loaded.load(Relaxed).then_some(()).ok_or_else(waits)
+            });
+        }
+        Some(Box::pin(async move {
+            while !runtime.probe(&row, Probe::default(), WARNING_TIMEOUT).await.is_ok_and(|all| have_loaded(&all)) {
+                clock::sleep(LOADING_PAUSE).await;
+            }
+            is_loaded.store(true, Relaxed);
+        }))
+    }
+
+    /// Pauses a pipeline that has resources, and releases them. With `keeps_saved`, those of its savepoint stay.
+    pub(crate) async fn release_resources(&self, row: &PipelineRow, keeps_saved: bool) -> Result<()> {
+        let mut resources = self.resources(row);
+        if let Some(restore) = row.restore.as_ref().filter(|_| keeps_saved && !resources.is_empty()) {
+            let plan = self.savepoint_metadata(&restore.url).await.ok().and_then(|saved| {
+                Plan::new(saved, &self.dataflow_of(row).ok()?, self.shards_of(row).count(), restore.may_drop).ok()
+            });
+            resources.retain(|node, _| plan.as_ref().is_some_and(|plan| !plan.continues(*node)));
+        }
         if resources.is_empty() {
             return Ok(());
         }
+        let by_hand = |error: Error| error.remedy(DROP_BY_HAND);
         // A source commits a resource's name before it creates it, so behind the fence it begins no other.
-        let fence = Some(self.freeze(row).await?.revision);
+        let fence = Some(self.freeze(row).await.map_err(by_hand)?.revision);
         let fenced = self.probe(row, Probe { fence, hold: false }, WARNING_TIMEOUT).await;
-        let release = |it| self.call_resource(row, it, |resource, at| resource.release(at), RELEASE_TIMEOUT);
-        join_all(resources.into_iter().map(release)).await.into_iter().collect::<Result<()>>()?;
-        fenced.map(drop)
+        if fenced.as_ref().is_ok_and(|all| !have_loaded(all)) {
+            return Err(by_hand(Error::new(Code::ConditionFailed, "the pipeline had not loaded its savepoint")));
+        }
+        let release = |it| self.call_resource(row, it, |resource, at| Ok(resource.release(at).err()), RELEASE_TIMEOUT);
+        let outcomes = join_all(resources.into_iter().map(release)).await.into_iter();
+        let failures = outcomes.filter_map(|outcome| match outcome {
+            Ok(refusal) => refusal.map(|error| coded(&error)),
+            Err(error) => Some(by_hand(error)),
+        });
+        let both = |first: Error, next: Error| Error {
+            what: format!("{}; {}", first.what, next.what),
+            remedy: format!("{}; {}", first.remedy, next.remedy),
+            ..first
+        };
+        failures.reduce(both).map_or_else(|| fenced.map(drop).map_err(by_hand), Err)
     }
 
     /// Releases the resources of all pipelines, because the grid is about to be deleted. Returns the failures.
@@ -47,7 +99,7 @@ impl Runtime {
         Box::pin(async move {
             let (view, mut failures) = (self.env.cluster.view(), Vec::new());
             for pipeline in view.extensions.pipelines.all() {
-                let released = self.release_resources(&pipeline.row).await;
+                let released = self.release_resources(&pipeline.row, false).await;
                 failures.extend(released.err().filter(|error| error.code != Code::NoSuchJob));
             }
             failures

@@ -293,9 +293,9 @@ impl Guard {
         self.host.finished(name).await
     }
 
-    pub(super) async fn cancel(&self, name: &str) -> Result<()> {
+    pub(super) async fn remove(&self, name: &str, keeps_saved: bool) -> Result<Vec<String>> {
         self.check(Role::Admin, &pipeline(name))?;
-        self.audited("pipeline.cancel", &format!("pipeline:{name}"), self.host.cancel(name)).await
+        self.audited("pipeline.cancel", &format!("pipeline:{name}"), self.host.remove(name, keeps_saved)).await
     }
 
     pub(super) async fn savepoint(&self, name: &str, directory: Option<&str>, stop: bool) -> Result<String> {

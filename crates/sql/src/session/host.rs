@@ -138,6 +138,12 @@ pub trait Host: Send + Sync + 'static {
     /// Removes a pipeline and its state, if it exists.
     async fn cancel(&self, name: &str) -> Result<()>;
 
+    /// As [`Host::cancel`], and returns warnings. With `keeps_saved`, the replication slots of its savepoint stay.
+    #[doc(hidden)]
+    async fn remove(&self, name: &str, _keeps_saved: bool) -> Result<Vec<String>> {
+        self.cancel(name).await.map(|()| Vec::new())
+    }
+
     /// Writes a savepoint below a directory, by default the peers' own, and returns its path. With `stop` the pipeline
     /// is then removed, and has processed nothing after the savepoint.
     async fn savepoint(&self, name: &str, directory: Option<&str>, stop: bool) -> Result<String>;

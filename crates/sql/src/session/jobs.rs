@@ -199,9 +199,10 @@ impl Session {
     }
 
     pub(super) async fn stop(&self, job: &str) -> Result<Outcome> {
-        let warnings =
+        let mut warnings =
             self.open_files(&self.check_job(job).await?, "move their files up, under unique names, to publish them");
-        self.shared.host.cancel(job).await.map(|()| Outcome { warnings, ..Outcome::done("STOP JOB") })
+        warnings.extend(self.shared.host.remove(job, false).await?);
+        Ok(Outcome { warnings, ..Outcome::done("STOP JOB") })
     }
 
     pub(super) async fn savepoint(&self, job: &str, directory: Option<&str>, stop: bool) -> Result<Outcome> {

@@ -354,10 +354,10 @@ impl Session {
             self.check_administrator()?;
         }
         let (objects, key) = (self.objects().await?, &name.text);
-        let done = Ok(Outcome::done(format!("DROP {}", keyword(kind))));
+        let mut done = Outcome::done(format!("DROP {}", keyword(kind)));
         let is_temporary = self.state.temporary.contains_key(key);
         if if_exists && (!objects.catalog.entries.contains_key(key) || temporary && !is_temporary) {
-            return done;
+            return Ok(done);
         }
         self.check_kind(kind, name, temporary, &objects)?;
         if !temporary {
@@ -368,10 +368,12 @@ impl Session {
         }
         match objects.definition(key).filter(|_| !temporary) {
             None => drop(self.state.temporary.remove(key)),
-            Some(definition) if kind == ObjectKind::MaterializedView => self.drop_view(key, definition).await?,
+            Some(definition) if kind == ObjectKind::MaterializedView => {
+                done.warnings = self.drop_view(key, definition).await?;
+            }
             Some(definition) => self.shared.host.replace_object(key, Some(definition), None).await?,
         }
-        done
+        Ok(done)
     }
 }
 

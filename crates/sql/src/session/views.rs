@@ -198,7 +198,7 @@ impl Session {
             // The definition comes first, so that DROP can clean up after a failure at any later point.
             host.replace_object(name, before, Some(&definition)).await?;
             if let Err(error) = host.launch(&job, statement, &plan, savepoint.as_ref()).await {
-                drop(self.revert_view(name, &definition, before).await);
+                drop(self.revert_view(name, &definition, before, true).await);
                 return Err(error);
             }
         }
@@ -211,7 +211,7 @@ impl Session {
             // A replaced view has written its map by now, so it cannot be reverted.
             Err(error) if before.is_some() => warnings.push(format!("the view is out of date: {error}")),
             Err(error) => {
-                drop(self.revert_view(name, &definition, None).await);
+                drop(self.revert_view(name, &definition, None, true).await);
                 return Err(error);
             }
         }
@@ -228,26 +228,37 @@ impl Session {
     }
 
     /// A replacement that is under way fails without its map. One that has switched meanwhile is dropped in turn.
-    pub(super) async fn drop_view(&self, name: &str, definition: &str) -> Result<()> {
+    /// Returns warnings.
+    pub(super) async fn drop_view(&self, name: &str, definition: &str) -> Result<Vec<String>> {
         self.drop_standby_maps(name).await?;
-        let Err(error) = self.revert_view(name, definition, None).await else { return Ok(()) };
+        let error = match self.revert_view(name, definition, None, false).await {
+            Ok(warnings) => return Ok(warnings),
+            Err(error) => error,
+        };
         let objects = self.objects().await?;
         match objects.definition(name).filter(|new| *new != definition && objects.following.contains_key(name)) {
-            Some(new) => self.revert_view(name, new, None).await,
+            Some(new) => self.revert_view(name, new, None, false).await,
             None => Err(error),
         }
     }
 
     /// Cancels a view's job and puts its earlier definition back. Without one, the view is removed with its map.
-    pub(super) async fn revert_view(&self, name: &str, definition: &str, before: Option<&str>) -> Result<()> {
+    /// A statement that fails `keeps_saved`, so that the savepoint which it started from can be used again.
+    async fn revert_view(
+        &self,
+        name: &str,
+        definition: &str,
+        before: Option<&str>,
+        keeps_saved: bool,
+    ) -> Result<Vec<String>> {
         let host = &self.shared.host;
-        host.cancel(&job_of_view(name)).await?;
+        let warnings = host.remove(&job_of_view(name), keeps_saved).await?;
         if before.is_none() {
             self.drop_hashes(name).await?;
 
             host.drop_map(name).await?;
         }
-        host.replace_object(name, Some(definition), before).await
+        host.replace_object(name, Some(definition), before).await.map(|()| warnings)
     }
 
     /// A warning for each materialized view of a batch query that no longer follows its input.

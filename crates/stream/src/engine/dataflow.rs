@@ -101,6 +101,15 @@ impl Dataflow {
         self.mapper = Some(mapper);
     }
 
+    /// Makes a source pass a check each time before it is opened.
+    #[doc(hidden)]
+    pub fn guard_source(&mut self, node: usize, check: impl Fn() -> Result<()> + Send + Sync + 'static) {
+        if let Code::Source(open) = self.code[node].clone() {
+            let guarded = move |split: u32, checkpoint: Option<&[u8]>| check().and_then(|()| open(split, checkpoint));
+            self.code[node] = Code::Source(Arc::new(guarded));
+        }
+    }
+
     /// Makes queries of a node's states take and return keys as JSON.
     pub fn set_json_keys(&mut self, node: usize, keys: Arc<dyn JsonKeys>) {
         self.json_keys.insert(node, keys);

@@ -20,11 +20,19 @@ use crate::cli::security::SecurityArgs;
 use crate::error::Result;
 use serde_json::Value;
 use std::io::Write;
+use std::time::Duration;
+
+/// A peer takes up to this long to give up on a replication slot, and only then cancels the pipeline.
+const RELEASE_WAIT: Duration = Duration::from_secs(12);
 
 type Out<'a> = &'a mut (dyn Write + Send);
 
 pub(crate) async fn pipeline(command: &PipelineCommand, security: &SecurityArgs, out: Out<'_>) -> Result<()> {
-    let pipelines = security.connect(command.connection()).await?.pipelines();
+    let connecting = match command {
+        PipelineCommand::Cancel(_) => security.connect_patient(command.connection(), RELEASE_WAIT),
+        _ => security.connect(command.connection()),
+    };
+    let pipelines = connecting.await?.pipelines();
     let json = command.connection().json;
     match command {
         PipelineCommand::Run(args) => run::run(&pipelines, args, out).await,

@@ -1,10 +1,10 @@
 //! Prints pipelines and the figures of their stages, as tables or JSON.
 
-use super::{Out, print_json, print_line};
+use super::{Out, note, print_json, print_line};
 use crate::cli::render::{escape, output};
 use crate::clock::{SystemClock, WallClock};
 use crate::error::Result;
-use crate::stream::{PipelineInfo, PipelineReport, StageReport, Timestamp};
+use crate::stream::{PipelineInfo, PipelineReport, StageReport, Timestamp, cancel_warning};
 use serde_json::{Value, json};
 
 const STAGE_COLUMNS: [&str; 9] =
@@ -63,6 +63,9 @@ pub(super) fn cancelled(info: &PipelineInfo, json: bool, out: Out<'_>) -> Result
         let mut fields = info_json(info);
         fields["state"] = "cancelled".into();
         return print_json(out, &fields);
+    }
+    if let Some(warning) = cancel_warning(info) {
+        note(&format!("warning: {warning}"));
     }
     print_line(out, &format!("{} is cancelled; what it wrote to maps and files stays", info.name))
 }

@@ -65,6 +65,6 @@ impl Session {
             host.store(Role::Admin, view)?.clear(view).await?;
             host.flush(Some(&job)).await?;
         }
-        host.cancel(&job).await
+        host.remove(&job, false).await.map(drop)
     }
 }

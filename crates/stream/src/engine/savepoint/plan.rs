@@ -96,6 +96,12 @@ impl Plan {
         self.is_mapped
     }
 
+    /// Whether a node of the dataflow continues a saved one.
+    #[doc(hidden)]
+    pub fn continues(&self, node: usize) -> bool {
+        self.origins.nodes[node].is_some()
+    }
+
     /// The savepoint.
     pub fn saved(&self) -> &Metadata {
         &self.saved

@@ -1,9 +1,10 @@
 //! The rows of a table that is captured from its database's log, which may truncate it.
 //!
 //! The stage's key is one of [`BUCKETS`], so that a truncation is one record for each. State 0 has the rows in the row
-//! codec, under the hash of their identity. Without a primary key, each is followed by its count. For a temporal
-//! join, state 1 has the time of each bucket's last truncation, as a signed varint.
+//! codec, under their [`Address`]. Without a primary key, each is followed by its count. For a temporal join,
+//! state 1 has the time of each bucket's last truncation, as a signed varint.
 
+use super::address::{Address, BUCKETS};
 use super::{Shape, Use};
 use crate::data::{Row, SqlType, Value, codec};
 use crate::operators::state::{damaged, take_signed};
@@ -11,13 +12,13 @@ use crate::operators::{Built, Change, Changes, Replay, RowOperator};
 use crate::plan::Scan;
 use crate::tables::formats::{bad, in_column};
 use crate::tables::normalize::Encoded;
+use bytes::Bytes;
 use keystead_stream::engine::{
     Budget, Context, Kind, OrderedScan, OrderedState, Scope, StateCodec, StateId, Timer, varint,
 };
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::sync::Arc;
 
-const BUCKETS: u16 = 1_024;
 /// The metadata that a scan gains: the row's bucket, and the indexes of the values that the log has left out, two
 /// bytes each. An empty list, unlike `NULL`, truncates the bucket.
 pub(super) const MARKS: [(&str, SqlType); 2] = [("$bucket", SqlType::Int), ("$missing", SqlType::Bytes)];
@@ -46,16 +47,14 @@ impl Layout {
         Ok(Layout { identity, has_key, bucket, missing })
     }
 
-    fn hash(&self, row: &[Value]) -> [u8; 16] {
-        let mut identity = Vec::new();
-        self.identity.iter().for_each(|at| codec::put_key(&mut identity, &row[*at]));
-        xxhash_rust::xxh3::xxh3_128(&identity).to_be_bytes()
+    fn locate(&self, row: &[Value], address: &mut Address) {
+        address.set(self.identity.iter().map(|at| &row[*at]));
     }
 
-    /// Sets a row's marks.
-    pub(crate) fn complete(&self, row: &mut [Value], missing: &[usize]) {
-        let [.., high, low] = self.hash(row);
-        row[self.bucket] = Value::Int((u16::from_be_bytes([high, low]) % BUCKETS).into());
+    /// Sets a row's marks. The address is only a buffer.
+    pub(crate) fn complete(&self, row: &mut [Value], missing: &[usize], address: &mut Address) {
+        self.locate(row, address);
+        row[self.bucket] = Value::Int(address.bucket().into());
         if !missing.is_empty() {
             row[self.missing] = Value::Bytes(missing.iter().flat_map(|at| (*at as u16).to_be_bytes()).collect());
         }
@@ -74,13 +73,14 @@ impl Layout {
 
 pub(super) fn build(scan: &Scan, shape: Shape) -> Result<Built> {
     let layout = Layout::of(scan)?;
-    let format = if layout.has_key { "sql-captured/1" } else { "sql-captured-counts/1" };
+    let format = if layout.has_key { "sql-captured/2" } else { "sql-captured-counts/2" };
     Ok(Built {
         keys: vec![vec![layout.bucket]],
         states: ["rows", "truncated"].map(|name| (name, format.to_owned())).into(),
         create: Arc::new(move || {
             let [rows, truncated] = [0, 1].map(|id| OrderedState::new(StateId(id)));
-            Box::new(Captured { shape: shape.clone(), layout: layout.clone(), rows, truncated })
+            let (address, run) = Default::default();
+            Box::new(Captured { shape: shape.clone(), layout: layout.clone(), rows, truncated, address, run })
         }),
     })
 }
@@ -90,9 +90,37 @@ struct Captured {
     layout: Layout,
     rows: OrderedState,
     truncated: OrderedState,
+    /// That of the current record.
+    address: Address,
+    run: Run,
+}
+
+/// Rising keys of one bucket, as a snapshot and a sequence give them.
+#[derive(Default)]
+struct Run {
+    bucket: Option<i64>,
+    last: Vec<u8>,
+    /// Whether the bucket has no row after the last key; `None` until that is looked up.
+    is_at_end: Option<bool>,
 }
 
 impl Captured {
+    /// The stored row at the current address. A run beyond the bucket's last row needs no reads.
+    fn find(&mut self, change: &Change<'_>, cx: &Context<'_>) -> Result<Option<Bytes>> {
+        let (run, sub, bucket) = (&mut self.run, self.address.sub_key(), change.row[self.layout.bucket].as_int());
+        let continues = run.bucket == bucket && run.last[..] < *sub;
+        (run.bucket, run.is_at_end) = (bucket, run.is_at_end.filter(|_| continues));
+        sub.clone_into(&mut run.last);
+        if run.is_at_end == Some(true) {
+            return Ok(None);
+        }
+        let stored = self.rows.get(cx, change.scope, sub)?;
+        if continues && stored.is_none() && run.is_at_end.is_none() {
+            run.is_at_end = Some(self.rows.range(cx, change.scope, &[], sub, 1)?.is_empty());
+        }
+        Ok(stored)
+    }
+
     fn decode(&self, bytes: &[u8]) -> Result<(Row, i64)> {
         let mut row = Encoded::decode(bytes)?;
         let count = if self.layout.has_key { Some(1) } else { row.pop().and_then(|count| count.as_int()) };
@@ -177,8 +205,9 @@ impl RowOperator for Captured {
             Value::Bytes(missing) => missing,
             _ => Vec::new(),
         };
-        let (sub, time) = (self.layout.hash(&row), change.time.max(self.earliest_version(cx, scope)?));
-        match (change.kind, self.rows.get(cx, scope, &sub)?.map(|bytes| self.decode(&bytes)).transpose()?) {
+        self.layout.locate(&row, &mut self.address);
+        let (sub, time) = (self.address.sub_key().to_vec(), change.time.max(self.earliest_version(cx, scope)?));
+        match (change.kind, self.find(change, cx)?.map(|bytes| self.decode(&bytes)).transpose()?) {
             (Kind::Delete, Some((old, count))) => {
                 self.store(cx, scope, &sub, &old, count - 1);
                 self.retract(old, time, out);

@@ -3,6 +3,7 @@
 //! Debezium repeats events, and may give only the key of an old row. The planner marks such a scan and puts a
 //! `Normalize` directly behind it. The scans of earlier plans have no mark, and pass events on as they are.
 
+pub(crate) mod address;
 pub(super) mod direct;
 mod keyed;
 mod keyless;

@@ -101,7 +101,7 @@ impl Decoder {
             missing.extend(value.is_none().then_some(at));
             row.push(value.unwrap_or_default());
         }
-        self.layout.complete(&mut row, &missing);
+        self.layout.complete(&mut row, &missing, &mut Default::default());
         Ok(row)
     }
 }

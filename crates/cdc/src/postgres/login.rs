@@ -4,6 +4,7 @@ use super::session::SETTINGS;
 use super::{fatal, malformed, unavailable};
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
+use futures::FutureExt;
 use keystead_connectors::connector_support::postgres_refused;
 use keystead_connectors::postgres::Postgres;
 use keystead_stream::{Error, Result};
@@ -136,15 +137,19 @@ impl Wire {
         self.socket.flush().await.map_err(broken)
     }
 
-    /// Waits for more bytes. It is safe to cancel.
+    /// Waits for more bytes, and takes all that have arrived and fit. It is safe to cancel.
     pub(super) async fn read(&mut self) -> Result<()> {
-        if self.input.capacity() - self.input.len() < READ_BYTES / 8 {
-            self.input.reserve(READ_BYTES);
+        if self.input.capacity() - self.input.len() < READ_BYTES {
+            self.input.reserve(2 * READ_BYTES);
         }
-        match self.socket.read_buf(&mut self.input).await.map_err(broken)? {
-            0 => Err(broken("the server has closed it")),
-            _ => Ok(()),
+        if self.socket.read_buf(&mut self.input).await.map_err(broken)? == 0 {
+            return Err(broken("the server has closed it"));
         }
+        // TLS gives a few records at a time. An end or an error is left for the next call to find.
+        while self.input.len() < self.input.capacity()
+            && let Some(Ok(1..)) = self.socket.read_buf(&mut self.input).now_or_never()
+        {}
+        Ok(())
     }
 
     /// The next message, if it has been read whole.

@@ -20,6 +20,10 @@ const AHEAD_BYTES: usize = 4 << 20;
 const STATUS_EVERY: Duration = Duration::from_millis(500);
 /// The server is given up after this many unanswered reports. Decoding a large transaction can keep it silent.
 const UNANSWERED: u32 = 240;
+/// The server sends each message by itself. Letting them gather saves both sides a wake-up for each.
+const GATHER: Duration = Duration::from_millis(1);
+/// There is no such pause while a read gives this much.
+const ENOUGH_BYTES: usize = 64 << 10;
 
 type Received = Result<(Vec<Bytes>, OwnedSemaphorePermit)>;
 
@@ -89,6 +93,9 @@ async fn receive(mut wire: Wire, sender: &UnboundedSender<Received>, confirmed: 
             read = wire.read(), if messages.is_empty() => unanswered = read.map(|()| 0)?,
             Ok(permit) = room.clone().acquire_many_owned(bytes as u32), if !messages.is_empty() => {
                 drop(sender.send(Ok((std::mem::take(&mut messages), permit))));
+                if bytes < ENOUGH_BYTES {
+                    tokio::time::sleep(GATHER).await;
+                }
             }
             _ = ticks.tick() => {
                 unanswered += u32::from(messages.is_empty());

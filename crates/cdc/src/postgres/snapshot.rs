@@ -6,7 +6,7 @@ use super::session::{Session, Task, block_on, literal};
 use super::visibility::Segment;
 use super::{PostgresCdc, malformed, publication, slot, unavailable};
 use crate::change::Cell;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use futures::TryStreamExt;
 use keystead_connectors::connector_support::postgres_failed;
 use keystead_stream::Result;
@@ -112,12 +112,13 @@ impl View {
 
     async fn copy_chunk(&self, session: &Session, query: &str, pieces: &Sender<Lines>) -> Result<()> {
         let lines = session.0.copy_out(&format!("COPY ({query}) TO STDOUT")).await.map_err(postgres_failed)?;
-        let (mut lines, mut piece) = (std::pin::pin!(lines), BytesMut::new());
+        let (mut lines, mut piece) = (std::pin::pin!(lines), BytesMut::with_capacity(PIECE_BYTES));
         // The server sends one message for each row.
         while let Some(line) = lines.try_next().await.map_err(postgres_failed)? {
             let line = if line.len() > PAGE_BYTES { self.only_key(&line) } else { line };
             if piece.len() + line.len() > PIECE_BYTES {
                 send(pieces, &mut piece).await?;
+                piece.reserve(PIECE_BYTES);
             }
             piece.extend_from_slice(&line);
         }
@@ -148,11 +149,12 @@ async fn receive<T>(from: &mut Receiver<T>) -> Result<Option<T>> {
 }
 
 async fn fill_pages(mut chunks: Receiver<Chunk>, pages: &Sender<Lines>) -> Result<()> {
-    let mut page = BytesMut::new();
+    let mut page = BytesMut::with_capacity(PAGE_BYTES);
     while let Some((mut pieces, _task)) = receive(&mut chunks).await? {
         while let Some(piece) = receive(&mut pieces).await?.ok_or_else(interrupted)?? {
             if page.len() + piece.len() > PAGE_BYTES {
                 send(pages, &mut page).await?;
+                page.reserve(PAGE_BYTES);
             }
             page.extend_from_slice(&piece);
         }
@@ -178,15 +180,19 @@ impl Pages {
 
 /// Takes the first row off a page. The values of one that was too large are missing.
 pub(super) fn take_row(page: &mut Bytes, columns: usize) -> Result<Vec<Cell>> {
-    let end = memchr::memchr(b'\n', page).ok_or_else(malformed)?;
-    let line = page.split_to(end + 1);
-    let cell = |field: &[u8]| match field {
-        br"\N" => Cell::Null,
-        TOO_LARGE => Cell::Missing,
-        _ if field.contains(&b'\\') => Cell::Text(unescape(field).into()),
-        _ => Cell::Text(line.slice_ref(field)),
-    };
-    let row: Vec<Cell> = line[..end].split(|byte| *byte == b'\t').take(columns).map(cell).collect();
+    let line = &page[..memchr::memchr(b'\n', page).ok_or_else(malformed)?];
+    let has_escapes = memchr::memchr(b'\\', line).is_some();
+    let (mut row, mut start) = (Vec::with_capacity(columns), 0);
+    for end in memchr::memchr_iter(b'\t', line).chain([line.len()]).take(columns) {
+        row.push(match &line[start..end] {
+            br"\N" => Cell::Null,
+            TOO_LARGE => Cell::Missing,
+            field if has_escapes && field.contains(&b'\\') => Cell::Text(unescape(field).into()),
+            _ => Cell::Text(page.slice(start..end)),
+        });
+        start = end + 1;
+    }
+    page.advance(line.len() + 1);
     if row.len() == columns { Ok(row) } else { Err(malformed()) }
 }
 

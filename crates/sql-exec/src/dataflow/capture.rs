@@ -91,14 +91,16 @@ impl Lane {
         pushed.or_else(|error| to.reject(error, &row, &self.program.calc.input))
     }
 
-    fn add(&mut self, row: &Row, out: &mut Output) -> Result<()> {
+    fn add(&mut self, row: Row, out: &mut Output) -> Result<()> {
         let (program, location) = (&mut self.program, &|| self.decoder.location.clone());
         let mut to = Target { out, location };
-        let pushed = program.compute(row, 1, to.out).and_then(|(time, watermark)| {
+        let pushed = program.compute(&row, 1, to.out).and_then(|(time, watermark)| {
             self.watermark = self.watermark.max(watermark.unwrap_or(Timestamp::MIN));
             steps::push(&mut program.steps, None, Some((time, &program.calc.rows[1])), &mut to)
         });
-        pushed.or_else(|error| to.reject(error, row, &program.calc.input))
+        pushed.or_else(|error| to.reject(error, &row, &program.calc.input))?;
+        self.decoder.spare = row;
+        Ok(())
     }
 }
 
@@ -158,7 +160,7 @@ impl Reader for CaptureReader {
                 lane.silent_since = None;
                 let (deleted, added) = lane.decoder.decode(&change, out)?;
                 deleted.into_iter().try_for_each(|row| lane.delete(row, out))?;
-                added.map_or(Ok(()), |row| lane.add(&row, out))?;
+                added.map_or(Ok(()), |row| lane.add(row, out))?;
                 Read::Event
             }
             Next::Bad { error, text } => out.reject(error, &text).map(|()| Read::Event)?,

@@ -17,6 +17,7 @@ use keystead_stream::engine::{
     Budget, Context, Kind, OrderedScan, OrderedState, Scope, StateCodec, StateId, Timer, varint,
 };
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The metadata that a scan gains: the row's bucket, and the indexes of the values that the log has left out, two
@@ -121,8 +122,18 @@ impl Captured {
         Ok(stored)
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<(Row, i64)> {
-        let mut row = Encoded::decode(bytes)?;
+    /// A copy of an incoming row, without its list of missing values.
+    fn unmarked(&self, row: &[Value], out: &mut Changes) -> Row {
+        let mut copy = out.spare.pop().unwrap_or_default();
+        copy.resize(row.len(), Value::Null);
+        copy.iter_mut().zip(row).for_each(|(own, value)| own.set(value));
+        copy[self.layout.missing] = Value::Null;
+        copy
+    }
+
+    fn decode(&self, bytes: &[u8], out: &mut Changes) -> Result<(Row, i64)> {
+        let mut row = out.spare.pop().unwrap_or_default();
+        codec::load_columns(bytes, &mut row, 0..usize::MAX).map(|end| row.truncate(end))?;
         let count = if self.layout.has_key { Some(1) } else { row.pop().and_then(|count| count.as_int()) };
         Ok((row, count.ok_or_else(damaged)?))
     }
@@ -169,7 +180,7 @@ impl Captured {
         let (mut scan, mut budget) = (OrderedScan::new(&[], from), Budget::default());
         let time = self.earliest_version(cx, scope)?;
         while let Some((sub, bytes)) = scan.next(&self.rows, cx, scope)? {
-            let (row, mut count) = self.decode(&bytes)?;
+            let (row, mut count) = self.decode(&bytes, out)?;
             while count > 0 && !budget.is_spent() {
                 budget.spend(bytes.len());
                 self.retract(row.clone(), time, out);
@@ -199,21 +210,23 @@ impl Captured {
 impl RowOperator for Captured {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, out: &mut Changes) -> Result<()> {
         self.shape.relay_watermark(change, cx);
-        let (scope, mut row) = (change.scope, change.row.to_vec());
-        let missing = match std::mem::take(&mut row[self.layout.missing]) {
+        let missing = match &change.row[self.layout.missing] {
             Value::Bytes(missing) if missing.is_empty() => return self.start_truncation(change, cx, out),
-            Value::Bytes(missing) => missing,
-            _ => Vec::new(),
+            Value::Bytes(missing) => &missing[..],
+            _ => &[],
         };
-        self.layout.locate(&row, &mut self.address);
-        let (sub, time) = (self.address.sub_key().to_vec(), change.time.max(self.earliest_version(cx, scope)?));
-        match (change.kind, self.find(change, cx)?.map(|bytes| self.decode(&bytes)).transpose()?) {
+        self.layout.locate(change.row, &mut self.address);
+        let (scope, time) = (change.scope, change.time.max(self.earliest_version(cx, change.scope)?));
+        let sub = SmallVec::<[u8; 16]>::from_slice(self.address.sub_key());
+        let stored = self.find(change, cx)?.map(|bytes| self.decode(&bytes, out)).transpose()?;
+        match (change.kind, stored) {
             (Kind::Delete, Some((old, count))) => {
                 self.store(cx, scope, &sub, &old, count - 1);
                 self.retract(old, time, out);
             }
             // Without a snapshot, a sink may have rows that this stage has never seen.
             (Kind::Delete, None) if self.shape.passes_unknown() && (self.shape.key_suffices || missing.is_empty()) => {
+                let row = self.unmarked(change.row, out);
                 out.push(Kind::Delete, time, row);
             }
             (Kind::Delete, None) => {}
@@ -221,18 +234,19 @@ impl RowOperator for Captured {
                 self.store(cx, scope, &sub, &equal, count + 1);
                 out.push(Kind::Insert, self.time_of(&equal), equal);
             }
-            (_, Some((old, _))) => {
-                self.fill(&mut row, &missing, Some(&old))?;
-                if old != row {
+            (_, stored) => {
+                let (old, mut row) = (stored.map(|(old, _)| old), self.unmarked(change.row, out));
+                self.fill(&mut row, missing, old.as_ref())?;
+                if old.as_ref() == Some(&row) {
+                    return Ok(());
+                } else if self.layout.has_key && missing.is_empty() {
+                    self.rows.put(cx, scope, &sub, Bytes::copy_from_slice(change.encoded));
+                } else {
                     self.store(cx, scope, &sub, &row, 1);
-                    out.push(Kind::UpdateBefore, self.time_of(&old), old);
-                    out.push(Kind::UpdateAfter, time, row);
                 }
-            }
-            (_, None) => {
-                self.fill(&mut row, &missing, None)?;
-                self.store(cx, scope, &sub, &row, 1);
-                out.push(Kind::Insert, time, row);
+                let kind = if old.is_some() { Kind::UpdateAfter } else { Kind::Insert };
+                old.into_iter().for_each(|old| out.push(Kind::UpdateBefore, self.time_of(&old), old));
+                out.push(kind, time, row);
             }
         }
         Ok(())

@@ -77,7 +77,7 @@ pub(super) fn truncate(micros: i64, digits: u8) -> i64 {
 
 /// A whole number, which may end in a fraction of zeros.
 #[inline]
-pub(super) fn integer(text: &[u8]) -> Option<i64> {
+pub(in crate::tables) fn integer(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] | digits => (false, digits),

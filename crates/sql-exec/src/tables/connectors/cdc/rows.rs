@@ -2,6 +2,7 @@
 
 use crate::data::{Column, Row, SqlType, Value};
 use crate::plan::Scan;
+use crate::tables::changelog::address::Address;
 use crate::tables::changelog::direct::Layout;
 use crate::tables::formats::{bad, in_column, json, located, scalar};
 use keystead_cdc::change::{Cell, Notation, Operation, RowChange};
@@ -23,6 +24,9 @@ pub(crate) struct Decoder {
     layout: Layout,
     /// The columns that the event time is computed from, before missing values are filled in.
     timing: Vec<usize>,
+    address: Address,
+    /// A row whose memory is used again.
+    pub(crate) spare: Row,
 }
 
 impl Decoder {
@@ -39,30 +43,31 @@ impl Decoder {
         };
         let columns = scan.read.iter().map(|at| (table.columns[*at].clone(), origin(*at))).collect();
         let timing = scan.watermark.iter().flat_map(|(time, _)| scan.projection[*time].columns()).collect();
-        Ok(Decoder { location: format!("table {}", capture.name()), columns, layout: Layout::of(scan)?, timing })
+        let (location, layout) = (format!("table {}", capture.name()), Layout::of(scan)?);
+        Ok(Decoder { location, columns, layout, timing, address: Address::default(), spare: Row::new() })
     }
 
     /// The rows to delete, and the one to add or replace. A row that does not fit follows the error policy.
-    pub(crate) fn decode(&self, change: &RowChange, out: &mut Output) -> Result<(Vec<Row>, Option<Row>)> {
-        let mut row = |cells: &[Cell], is_old| match self.row(change, cells, is_old) {
+    pub(crate) fn decode(&mut self, change: &RowChange, out: &mut Output) -> Result<(Vec<Row>, Option<Row>)> {
+        let mut row = |decoder: &mut Self, cells: &[Cell], is_old| match decoder.row(change, cells, is_old) {
             Ok(row) => Ok(Some(row)),
             Err(error) => {
-                out.reject(located(error, &self.location), &text::json(&change.columns, cells)).map(|()| None)
+                out.reject(located(error, &decoder.location), &text::json(&change.columns, cells)).map(|()| None)
             }
         };
         let (old, new) = match &change.operation {
             Operation::Truncate => return Ok((self.layout.truncation(), None)),
-            Operation::Insert(new) => (None, row(new, false)?),
-            Operation::Delete(old) => (row(old, true)?, None),
+            Operation::Insert(new) => (None, row(self, new, false)?),
+            Operation::Delete(old) => (row(self, old, true)?, None),
             Operation::Update(old, new) if self.has_same_identity(old, new) => match self.layout.has_key {
-                true => match row(new, false)? {
+                true => match row(self, new, false)? {
                     // A later update must not take its unchanged values from the outdated row.
                     None => (self.row(change, old, true).ok(), None),
                     new => (None, new),
                 },
                 false => (None, None),
             },
-            Operation::Update(old, new) => (row(old, true)?, row(new, false)?),
+            Operation::Update(old, new) => (row(self, old, true)?, row(self, new, false)?),
         };
         Ok((Vec::from_iter(old), new))
     }
@@ -86,23 +91,43 @@ impl Decoder {
         }
     }
 
-    fn row(&self, change: &RowChange, cells: &[Cell], is_old: bool) -> Result<Row> {
-        let (mut row, mut missing) = (Row::with_capacity(self.columns.len()), Vec::new());
-        for (at, (column, origin)) in self.columns.iter().enumerate() {
-            let value = match origin {
-                Origin::Constant(value) => Some(value.clone()),
-                Origin::CommitTime => Some(Value::timestamp(change.committed.unwrap_or(Timestamp(0)))),
-                Origin::Cell(cell) => match self.value(at, &cells[*cell], &change.columns[*cell]) {
-                    // A delete needs only its key.
-                    Err(_) if is_old && !self.layout.identity.contains(&at) => None,
-                    value => value.map_err(|error| in_column(error, &column.name))?,
-                },
-            };
-            missing.extend(value.is_none().then_some(at));
-            row.push(value.unwrap_or_default());
+    fn row(&mut self, change: &RowChange, cells: &[Cell], is_old: bool) -> Result<Row> {
+        let (mut row, mut missing) = (std::mem::take(&mut self.spare), Vec::new());
+        row.resize(self.columns.len(), Value::Null);
+        for (at, ((column, origin), value)) in self.columns.iter().zip(&mut row).enumerate() {
+            match origin {
+                Origin::Constant(constant) => value.set(constant),
+                Origin::CommitTime => *value = Value::timestamp(change.committed.unwrap_or(Timestamp(0))),
+                Origin::Cell(cell) if read_in_place(&cells[*cell], &change.columns[*cell], &column.ty, value) => {}
+                Origin::Cell(cell) => {
+                    let read = match self.value(at, &cells[*cell], &change.columns[*cell]) {
+                        // A delete needs only its key.
+                        Err(_) if is_old && !self.layout.identity.contains(&at) => None,
+                        read => read.map_err(|error| in_column(error, &column.name))?,
+                    };
+                    missing.extend(read.is_none().then_some(at));
+                    *value = read.unwrap_or_default();
+                }
+            }
         }
-        self.layout.complete(&mut row, &missing, &mut Default::default());
+        self.layout.complete(&mut row, &missing, &mut self.address);
         Ok(row)
+    }
+}
+
+/// Reads the most common values without an allocation. `false` leaves the cell to [`value`].
+#[inline]
+fn read_in_place(cell: &Cell, source: &keystead_cdc::change::Column, ty: &SqlType, value: &mut Value) -> bool {
+    let Cell::Text(text) = cell else { return false };
+    match (source.notation, ty, value) {
+        (Notation::Number, SqlType::BigInt | SqlType::Int, Value::Int(number)) if !source.is_array => {
+            let fits = |read: &i64| matches!(ty, SqlType::BigInt) || i32::try_from(*read).is_ok();
+            scalar::integer(text).filter(fits).map(|read| *number = read).is_some()
+        }
+        (Notation::Other | Notation::Json, SqlType::String, Value::Text(buffer)) => {
+            str::from_utf8(text).map(|text| text.clone_into(buffer)).is_ok()
+        }
+        _ => false,
     }
 }
 

@@ -61,3 +61,46 @@ fn put_integer(out: &mut Vec<u8>, number: i64) {
     out.push(if number < 0 { 0x80 - length } else { 0x80 + length });
     out.extend_from_slice(&number.to_be_bytes()[usize::from(8 - length)..]);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(identity: &[Value]) -> (u16, String) {
+        let mut address = Address::default();
+        address.set(identity.iter());
+        (address.bucket(), hex::encode(address.sub_key()))
+    }
+
+    #[test]
+    fn addresses_have_golden_bytes() {
+        let (number, text) = (Value::Int, |text: &str| Value::Text(text.to_owned()));
+        let identities =
+            [vec![], vec![number(-257)], vec![number(300), number(7)], vec![text("ab")], vec![text("thirteen long")]];
+        let expected = [
+            (360, ""),
+            (539, "7efeff"),
+            (466, "82012c8107"),
+            (812, "0661620000"),
+            (672, "8effe40e9495ebec3a335be92a94a1c2"),
+        ];
+        assert_eq!(identities.map(|it| of(&it)), expected.map(|(bucket, sub_key)| (bucket, sub_key.to_owned())));
+    }
+
+    #[test]
+    fn integers_keep_their_order_and_spread_over_all_buckets_in_runs() {
+        let edges = (0..63).flat_map(|bits| [(1 << bits) - 1, 1 << bits, -(1 << bits), -(1 << bits) - 1]);
+        let numbers = std::collections::BTreeSet::from_iter(edges.chain([i64::MIN, i64::MAX]));
+        assert!(
+            numbers.into_iter().map(|it| of(&[Value::Int(it), Value::Int(-it.signum())]).1).is_sorted_by(|a, b| a < b)
+        );
+
+        let mut runs = [0; BUCKETS as usize];
+        for first in (0..2_000_000).step_by(64) {
+            let [bucket, last] = [first, first + 63].map(|id| of(&[Value::Int(id)]).0);
+            assert_eq!(bucket, last);
+            runs[usize::from(bucket)] += 1;
+        }
+        assert!(runs.iter().all(|count| (10..60).contains(count)), "{runs:?}");
+    }
+}

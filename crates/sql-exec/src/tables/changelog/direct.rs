@@ -72,10 +72,9 @@ impl Layout {
     }
 }
 
-pub(super) fn build(scan: &Scan, shape: Shape) -> Result<Built> {
-    let layout = Layout::of(scan)?;
+pub(super) fn build(layout: Layout, shape: Shape) -> Built {
     let format = if layout.has_key { "sql-captured/2" } else { "sql-captured-counts/2" };
-    Ok(Built {
+    Built {
         keys: vec![vec![layout.bucket]],
         states: ["rows", "truncated"].map(|name| (name, format.to_owned())).into(),
         create: Arc::new(move || {
@@ -83,7 +82,7 @@ pub(super) fn build(scan: &Scan, shape: Shape) -> Result<Built> {
             let (address, run) = Default::default();
             Box::new(Captured { shape: shape.clone(), layout: layout.clone(), rows, truncated, address, run })
         }),
-    })
+    }
 }
 
 struct Captured {
@@ -287,5 +286,57 @@ impl Replay for Captured {
             rows.push(Encoded::decode(&bytes)?);
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dataflow::testing::Bench;
+    use keystead_stream::testing::Setup;
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use std::collections::BTreeMap;
+
+    /// Runs of rising keys pass over stored rows, over rows of the same step, and beyond both.
+    #[test]
+    fn runs_of_changes_leave_the_last_row_of_each_key() {
+        let layout = Layout { identity: vec![0], has_key: true, bucket: 2, missing: 3 };
+        let shape = Shape {
+            columns: Vec::new(),
+            values: vec![1],
+            time: None,
+            tombstone: None,
+            unfit: None,
+            used: Use::Rows,
+            key_suffices: true,
+            has_one_split: true,
+            has_whole_rows: false,
+        };
+        for seed in 0..40 {
+            let (mut random, mut model, mut result) = (StdRng::seed_from_u64(seed), BTreeMap::new(), BTreeMap::new());
+            let mut bench = Bench::new(build(layout.clone(), shape.clone()), Setup::batched()).unwrap();
+            for _ in 0..30 {
+                let (first, deletes) = (random.random_range(-80..80), random.random_bool(0.4));
+                for id in (first..first + random.random_range(1..40)).step_by(random.random_range(1..4)) {
+                    let (mut value, keeps_value) = (format!("{}", random.random_range(0..3)), random.random_bool(0.2));
+                    let mut row = vec![Value::Int(id), Value::Text(value.clone()), Value::Null, Value::Null];
+                    let kept =
+                        model.remove(&id).filter(|_| keeps_value).map(|old| (row[1], value) = (Value::Null, old));
+                    layout.complete(&mut row, kept.map_or(&[], |()| &[1]), &mut Address::default());
+                    model.extend((!deletes).then_some((id, value)));
+                    bench.send(0, if deletes { Kind::Delete } else { Kind::Insert }, 0, row).unwrap();
+                }
+                if random.random_bool(0.3) {
+                    for (kind, row) in bench.take().unwrap() {
+                        let [Value::Int(id), Value::Text(value), ..] = &row[..] else { panic!("{row:?}") };
+                        match kind {
+                            Kind::Insert | Kind::UpdateAfter => assert_eq!(result.insert(*id, value.clone()), None),
+                            _ => assert_eq!(result.remove(id).as_ref(), Some(value)),
+                        }
+                    }
+                    assert_eq!(result, model, "seed {seed}");
+                }
+            }
+        }
     }
 }

@@ -205,7 +205,7 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
         has_one_split: is_direct(&scan.table) || super::source(scan, &Default::default())?.splits == 1,
     };
     if is_direct(&scan.table) {
-        return direct::build(scan, shape);
+        return Ok(direct::build(direct::Layout::of(scan)?, shape));
     }
     let format = if keys.is_empty() { "sql-changelog-counts/1" } else { "sql-changelog/1" };
     let create = if keys.is_empty() { keyless::create } else { keyed::create };

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod changes;
+mod chunks;
 mod log;
 mod login;
 mod pgoutput;

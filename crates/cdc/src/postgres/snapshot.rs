@@ -1,6 +1,7 @@
 //! Copies a table in the order of its key, over several connections that share one of the server's snapshots.
 
 use super::catalog::{Definition, table_name};
+use super::chunks::Chunks;
 use super::position::{PAGE_BYTES, Position};
 use super::session::{Session, Task, block_on, literal};
 use super::visibility::Segment;
@@ -64,31 +65,17 @@ impl View {
         Ok(Pages { receiver, _task: task })
     }
 
-    fn bound(&self, operator: &str, key: Option<&[String]>) -> String {
-        let compare =
-            |key| format!("({}) {operator} ({})", self.definition.key_names(), self.definition.key_literals(key));
-        key.map_or_else(|| "true".to_owned(), compare)
-    }
-
     async fn start_chunks(
         self: &Arc<Self>,
         settings: PostgresCdc,
-        mut after: Option<Vec<String>>,
+        after: Option<Vec<String>>,
         chunks: Sender<Chunk>,
     ) -> Result<()> {
-        let (View { table, definition, .. }, key) = (&**self, self.definition.key_names());
+        let mut ranges = Chunks::new(&self.session, (&self.table, &self.definition), settings.chunk_rows, after);
         let ((give_back, mut idle), mut connections) = (mpsc::unbounded_channel(), 0);
-        let columns = definition.names(0..definition.attributes.len());
         loop {
-            let rest = format!("FROM {table} WHERE {}", self.bound(">", after.as_deref()));
-            let mut query = format!("SELECT {columns} {rest}");
-            if !key.is_empty() {
-                let last = format!("SELECT {key} {rest} ORDER BY {key} OFFSET {} LIMIT 1", settings.chunk_rows - 1);
-                let last = self.session.fetch(&last).await?.pop();
-                after = last.map(|row| (0..definition.key.len()).map(|at| row.text(at).to_owned()).collect());
-                query += &format!(" AND {} ORDER BY {key}", self.bound("<=", after.as_deref()));
-            }
-            let session = if after.is_none() {
+            let (query, is_last) = ranges.next().await?;
+            let session = if is_last {
                 self.session.clone()
             } else if connections < settings.connections && idle.is_empty() {
                 connections += 1;
@@ -104,7 +91,7 @@ impl View {
                 drop(give_back.send(session));
                 drop(pieces.send(copied.map(|()| None)).await);
             })?;
-            if chunks.send((receiver, task)).await.is_err() || after.is_none() {
+            if chunks.send((receiver, task)).await.is_err() || is_last {
                 return Ok(());
             }
         }

@@ -1,5 +1,6 @@
 //! Decides whether a snapshot already has a change that the log gives.
 
+use super::catalog::Definition;
 use super::position::Table;
 use super::session::Session;
 use crate::change::Cell;
@@ -8,6 +9,12 @@ use serde::{Deserialize, Serialize};
 
 /// `bigint`, `smallint` and `integer`.
 const INTEGER_TYPES: [u32; 3] = [20, 21, 23];
+
+impl Definition {
+    pub(super) fn has_integer_key(&self) -> bool {
+        self.key.iter().all(|at| INTEGER_TYPES.contains(&self.attributes[*at].type_id))
+    }
+}
 
 /// A range of keys that was read in one of the server's snapshots. A reader that takes over begins a new one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +65,7 @@ impl<'a> Covered<'a> {
     pub(super) fn has(self, table: &Table, row: &[Cell], session: &Session) -> Result<bool> {
         let Covered::After(bound) = self else { return Ok(matches!(self, Covered::All)) };
         let (definition, key) = (&table.definition, table.definition.key_of(row));
-        if definition.key.iter().all(|at| INTEGER_TYPES.contains(&definition.attributes[*at].type_id)) {
+        if definition.has_integer_key() {
             let number = |text: &String| text.parse::<i64>().ok();
             return Ok(key.iter().map(number).gt(bound.iter().map(number)));
         }

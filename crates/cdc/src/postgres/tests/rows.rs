@@ -48,6 +48,19 @@ fn each_change_comes_once_while_postgres_snapshots_and_transactions_are_interrup
 }
 
 #[test]
+fn postgres_keys_are_copied_across_gaps_and_up_to_the_end_of_their_type() {
+    for (ty, most) in [("smallint", i16::MAX.into()), ("bigint", i64::MAX)] {
+        let Some(db) = Db::new(&format!(
+            "CREATE TABLE t (id {ty} PRIMARY KEY); INSERT INTO t SELECT unnest(ARRAY[-{most} - 1 + n, 9 * n, {most} - n])
+             FROM generate_series(0, 150) n"
+        )) else {
+            return;
+        };
+        db.follow(db.settings().chunk_rows(7)).catch_up(&db);
+    }
+}
+
+#[test]
 fn values_are_those_of_postgres_in_the_snapshot_and_in_the_log() {
     let values = r#"true, 1.5e300, 'NaN', 12345.678, E'a\tb\n\\N"é\r\b\f\013', '\x00ff', '2024-01-31', '2024-01-31 08:15:00.5',
         '2024-01-31 08:15+02', '{"a": [1, null]}', '{{1,NULL},{3,4}}', ARRAY['a b', 'NULL', NULL, '"\'], 7, '1 day'"#;

@@ -13,7 +13,7 @@ public final class Bench {
     private static final int RATE = number("RATE");
     private static final long SECOND = 1_000_000_000;
     private static final long PATIENCE = 600 * SECOND;
-    /** More frequent reads would make Keystead favour its clients over its pipelines. */
+    /** While rates are measured. More frequent reads, as for the delay, make Keystead take smaller steps. */
     private static final long POLL_MS = 70;
 
     private final Database database;
@@ -49,6 +49,7 @@ public final class Bench {
     }
 
     private static void compare(Database database, Path folder) throws Exception {
+        database.load();
         double[] rates = new double[3];
         for (int at = 0; at < rates.length; at++) {
             long began = System.nanoTime();
@@ -58,6 +59,7 @@ public final class Bench {
         Arrays.sort(rates);
         System.out.printf("%s: its own client reads %,.0f rows/s%n", database.isPostgres ? "PostgreSQL" : "MariaDB", rates[1]);
         for (String name : System.getenv("ENGINES").split(" ")) {
+            database.load();
             Engine engine = switch (name) {
                 case "keystead" -> new Keystead(database, folder);
                 case "debezium" -> new Debezium(database, folder);
@@ -65,9 +67,10 @@ public final class Bench {
             };
             Bench bench = new Bench(database, engine);
             bench.snapshot();
-            bench.backlog();
-            bench.delay();
+            // It also warms up the JVM for the next two.
             bench.largeTransaction();
+            bench.delay();
+            bench.backlog();
             engine.stop();
         }
     }
@@ -92,7 +95,7 @@ public final class Bench {
         }
     }
 
-    /** Includes the start of the job. */
+    /** Includes the start of the job, and for Debezium the JVM's warm-up. */
     private void snapshot() throws Exception {
         Database.Totals expected = database.totals();
         database.settle();
@@ -124,7 +127,10 @@ public final class Bench {
         long cpu = cpuNanos();
         await(expected);
         long count = expected.balance() - first;
-        System.out.printf("  %s: a backlog of %,d changes at %,.0f/s, %.1f us of CPU each%n", name, CHANGES, perSecond(count, began),
+        if (count < CHANGES / 2) {
+            throw new IllegalStateException("the backlog was too short to be timed; raise CHANGES");
+        }
+        System.out.printf("  %s: a backlog of %,d changes at %,.0f/s, %.1f us of CPU each%n", name, count, perSecond(count, began),
             (cpuNanos() - cpu) / 1e3 / count);
     }
 
@@ -158,6 +164,7 @@ public final class Bench {
             delays[delays.length / 2] / 1e6, delays[delays.length * 99 / 100] / 1e6);
     }
 
+    /** The memory is that of the whole process, which for Debezium includes garbage. */
     private void largeTransaction() throws Exception {
         Path process = Path.of("/proc/" + engine.process().pid());
         // Resets the peak to the present size.

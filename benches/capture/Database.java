@@ -33,7 +33,12 @@ final class Database {
         if (!isPostgres) {
             run("CREATE DATABASE bench", "USE bench", "SET GLOBAL innodb_buffer_pool_size = 1073741824");
         }
-        run("CREATE TABLE accounts (id BIGINT PRIMARY KEY, branch INT, balance INT, note VARCHAR(84))");
+    }
+
+    /** Each engine gets a new table. No vacuum takes CPU time from a measurement. */
+    void load() throws SQLException {
+        run("DROP TABLE IF EXISTS accounts", "CREATE TABLE accounts (id BIGINT PRIMARY KEY, branch INT, balance INT, note VARCHAR(84))"
+            + (isPostgres ? " WITH (autovacuum_enabled = false)" : ""));
         String insert = "INSERT INTO accounts SELECT seq, MOD(seq, %d), 0, RPAD(MD5(CONCAT(seq)), 84, 'x') FROM ".formatted(BRANCHES);
         if (isPostgres) {
             run(insert + "generate_series(0, %d) seq".formatted(rows - 1), "VACUUM ANALYZE accounts", "CHECKPOINT");

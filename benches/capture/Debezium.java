@@ -32,6 +32,8 @@ final class Debezium implements Engine {
             "database.user", database.user, "database.password", database.password,
             // The default of 500 ms would be most of its delay.
             "poll.interval.ms", "2"));
+        // As many connections as Keystead's default, and four times the default batches.
+        settings.putAll(Map.of("snapshot.max.threads", "4", "max.batch.size", "8192", "max.queue.size", "32768"));
         settings.putAll(database.isPostgres
             ? Map.of("connector.class", "io.debezium.connector.postgresql.PostgresConnector", "plugin.name", "pgoutput",
                 "database.dbname", database.name, "table.include.list", "public.accounts", "slot.name", "debezium")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Change capture beside Debezium's embedded engine, on PostgreSQL and MariaDB. Takes about ten minutes.
+# Change capture beside Debezium's embedded engine, on PostgreSQL and MariaDB. Takes about six minutes.
 #
 #   benches/capture/run.sh target/release/keystead [postgres] [mariadb]
 #
@@ -12,7 +12,7 @@ KEYSTEAD=$(realpath "$1")
 shift
 if (($# == 0)); then set -- postgres mariadb; fi
 cd "$(dirname "$0")"
-export KEYSTEAD ROWS=${ROWS:-2000000} CHANGES=${CHANGES:-1000000} RATE=${RATE:-10000} LIVE_SECONDS=${LIVE_SECONDS:-15}
+export KEYSTEAD ROWS=${ROWS:-1000000} CHANGES=${CHANGES:-500000} RATE=${RATE:-10000} LIVE_SECONDS=${LIVE_SECONDS:-15}
 export ENGINES=${ENGINES:-keystead debezium}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/keystead-bench-capture
 work=$(mktemp -d)

@@ -76,6 +76,7 @@ impl Replication {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "no simulation reaches a database")]
 async fn receive(mut wire: Wire, sender: &UnboundedSender<Received>, confirmed: &AtomicU64) -> Result<()> {
     let (room, mut ticks) = (Arc::new(Semaphore::new(AHEAD_BYTES)), tokio::time::interval(STATUS_EVERY));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

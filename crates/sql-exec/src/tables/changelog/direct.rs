@@ -297,7 +297,7 @@ mod tests {
     use rand::{Rng, SeedableRng, rngs::StdRng};
     use std::collections::BTreeMap;
 
-    /// Runs of rising keys pass over stored rows, over rows of the same step, and beyond both.
+    /// Runs of rising keys pass over stored rows and rows of the same step, go beyond both, and follow truncations.
     #[test]
     fn runs_of_changes_leave_the_last_row_of_each_key() {
         let layout = Layout { identity: vec![0], has_key: true, bucket: 2, missing: 3 };
@@ -312,10 +312,22 @@ mod tests {
             has_one_split: true,
             has_whole_rows: false,
         };
+        let bucket_of = |id| {
+            let mut row = [Value::Int(id), Value::Null, Value::Null];
+            layout.complete(&mut row, &[], &mut Address::default());
+            row[2].clone()
+        };
         for seed in 0..40 {
             let (mut random, mut model, mut result) = (StdRng::seed_from_u64(seed), BTreeMap::new(), BTreeMap::new());
             let mut bench = Bench::new(build(layout.clone(), shape.clone()), Setup::batched()).unwrap();
             for _ in 0..30 {
+                if random.random_bool(0.05) {
+                    let is_used = |row: &Row| (-80..128).step_by(16).any(|id| bucket_of(id) == row[2]);
+                    for row in layout.truncation().into_iter().filter(is_used) {
+                        bench.send(0, Kind::Delete, 0, row).unwrap();
+                    }
+                    model.clear();
+                }
                 let (first, deletes) = (random.random_range(-80..80), random.random_bool(0.4));
                 for id in (first..first + random.random_range(1..40)).step_by(random.random_range(1..4)) {
                     let (mut value, keeps_value) = (format!("{}", random.random_range(0..3)), random.random_bool(0.2));

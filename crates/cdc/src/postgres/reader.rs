@@ -245,9 +245,10 @@ impl Reader {
             let new = publication::check_table(&self.session, &table.capture, Some(publication))?;
             let old = &mut table.definition;
             if self.settings.snapshots == Snapshots::Never {
-                if (old.id, &old.publication_version) != (new.id, &new.publication_version) {
+                if !old.is_logged_until(&new) {
                     return Err(log::altered(&table.capture.name()));
                 }
+                (old.files, old.column_versions) = (new.files, new.column_versions);
             } else if table.phase == Phase::Stale
                 || table.has_unknown_partition
                 || !old.continues_as(&new, &self.session)?

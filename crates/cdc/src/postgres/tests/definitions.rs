@@ -24,11 +24,14 @@ fn a_renamed_label_of_a_postgres_enum_is_noticed_and_an_added_one_is_harmless() 
     };
     let mut follower = db.follow(db.settings());
     follower.until(|it| it.number == 1);
+    let mut latest = db.follow(PostgresCdc::new(db.database.clone()).changes_only());
+    latest.try_compare().unwrap();
     db.run("ALTER TYPE plain ADD VALUE 'first' BEFORE 'old'; ALTER TYPE nested ADD VALUE 'last'");
     db.run("INSERT INTO t VALUES (2, 'first')");
     follower.until(|it| it.rows.len() == 2);
     follower.try_compare().unwrap();
     assert_eq!(follower.truncations(), 0);
+    latest.try_compare().unwrap();
 
     // No comparison sees this label's first name.
     let count = "pg_stat_get_tuples_updated('pg_enum'::regclass)";
@@ -40,6 +43,7 @@ fn a_renamed_label_of_a_postgres_enum_is_noticed_and_an_added_one_is_harmless() 
         std::thread::sleep(Duration::from_millis(50));
     }
     follower.until(|it| it.rows.get("3").is_some_and(|row| row["a"] == "typo"));
+    assert_says(&latest.try_compare().unwrap_err(), "may be incomplete");
 
     for (name, column) in enums.into_iter().zip(["a", "b", "c", "e", "f"]) {
         db.run(&format!("ALTER TYPE {name} RENAME VALUE 'old' TO 'new'"));
@@ -83,6 +87,18 @@ fn a_postgres_table_that_was_unlogged_for_a_moment_is_read_again() {
             assert_eq!(follower.truncations(), truncations, "{ty}: {statements}");
         }
     }
+}
+
+#[test]
+fn a_source_without_snapshots_stops_if_its_postgres_table_was_unlogged() {
+    let Some(db) = Db::new("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1)") else { return };
+    let mut follower = db.follow(published_by_schema(&db).changes_only());
+    for statements in ["", "TRUNCATE t; INSERT INTO t VALUES (2)", "VACUUM FULL t"] {
+        db.run(statements);
+        follower.try_compare().unwrap();
+    }
+    db.run(UNLOGGED_WRITE);
+    assert_says(&follower.try_compare().unwrap_err(), "may be incomplete");
 }
 
 #[test]

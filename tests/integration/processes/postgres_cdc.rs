@@ -186,7 +186,8 @@ fn a_view_of_pgbench_is_exact_despite_kills_a_join_and_a_restart_of_postgres() {
 #[test]
 fn a_postgres_slot_outlives_a_savepoint_is_watched_by_doctor_and_goes_with_its_job() {
     let Some(postgres) = Postgres::start() else { return };
-    postgres.run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM generate_series(1, 9) n");
+    postgres
+        .run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM generate_series(1, 999) n");
     let dir = tempfile::tempdir().unwrap();
     let mut peers = peers(1, dir.path(), &[]);
     let client = Client(vec![peers[0].address.clone()]);

@@ -58,6 +58,9 @@ public final class Bench {
         }
         Arrays.sort(rates);
         System.out.printf("%s: its own client reads %,.0f rows/s%n", database.isPostgres ? "PostgreSQL" : "MariaDB", rates[1]);
+        if (database.isPostgres) {
+            System.out.printf("  pg_recvlogical: a backlog at %,.0f changes/s%n", database.logRate(CHANGES));
+        }
         for (String name : System.getenv("ENGINES").split(" ")) {
             database.load();
             Engine engine = switch (name) {
@@ -75,7 +78,7 @@ public final class Bench {
         }
     }
 
-    private static double perSecond(long count, long since) {
+    static double perSecond(long count, long since) {
         return (double) count * SECOND / (System.nanoTime() - since);
     }
 
@@ -111,13 +114,8 @@ public final class Bench {
     private void backlog() throws Exception {
         long before = engine.totals().balance();
         engine.pause();
-        database.syncCommits(false);
-        for (int number = 0; number < CHANGES / Database.BRANCHES; number++) {
-            database.transact(number);
-        }
-        database.syncCommits(true);
+        database.buildBacklog(CHANGES);
         Database.Totals expected = database.totals();
-        database.settle();
         engine.resume();
         long first;
         for (long resumed = System.nanoTime(); (first = engine.totals().balance()) <= before; Thread.sleep(POLL_MS)) {

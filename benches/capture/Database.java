@@ -65,6 +65,36 @@ final class Database {
             .redirectError(ProcessBuilder.Redirect.INHERIT);
     }
 
+    /** The rate at which PostgreSQL sends a backlog to its own client, which no engine can exceed by much. */
+    double logRate(int changes) throws Exception {
+        run("CREATE PUBLICATION own FOR TABLE accounts", "SELECT pg_create_logical_replication_slot('own', 'pgoutput')");
+        buildBacklog(changes);
+        String end;
+        try (Statement statement = connection.createStatement(); ResultSet row = statement.executeQuery("SELECT pg_current_wal_lsn()")) {
+            row.next();
+            end = row.getString(1);
+        }
+        // The client stops at the first commit after the end.
+        transact(0);
+        long began = System.nanoTime();
+        Bench.run(new ProcessBuilder("pg_recvlogical", "--dbname=" + url, "--slot=own", "--start", "--no-loop", "--endpos=" + end,
+            "--file=/dev/null", "--fsync-interval=0", "--option=proto_version=1", "--option=publication_names=own").inheritIO());
+        double rate = Bench.perSecond(changes, began);
+        Bench.run(new ProcessBuilder("pg_recvlogical", "--dbname=" + url, "--slot=own", "--drop-slot").inheritIO());
+        run("DROP PUBLICATION own");
+        return rate;
+    }
+
+    /** Without a sync for each commit, it builds up sooner. */
+    void buildBacklog(int changes) throws SQLException {
+        syncCommits(false);
+        for (int number = 0; number < changes / BRANCHES; number++) {
+            transact(number);
+        }
+        syncCommits(true);
+        settle();
+    }
+
     /** Runs the transaction with this number. Their rows are spread over the table. */
     void transact(long number) throws SQLException {
         long first = number * 1_000_003 % (rows / BRANCHES) * BRANCHES;
@@ -75,8 +105,7 @@ final class Database {
         run("UPDATE accounts SET balance = balance + 1 WHERE id BETWEEN %d AND %d".formatted(first, first + count - 1));
     }
 
-    /** Without a sync for each commit, a backlog builds up sooner. */
-    void syncCommits(boolean syncs) throws SQLException {
+    private void syncCommits(boolean syncs) throws SQLException {
         run(isPostgres ? "SET synchronous_commit = " + syncs : "SET GLOBAL innodb_flush_log_at_trx_commit = " + (syncs ? 1 : 0));
     }
 

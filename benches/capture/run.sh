@@ -32,6 +32,8 @@ for database in "$@"; do
   eval "$variables"
   url=KEYSTEAD_TEST_${database^^}
   mkdir "$work/$database"
+  # Otherwise other programs' writes reach the disk during the run.
+  sync
   java -Xmx4g -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp "$work/classes:$cache/lib/*" Bench "${!url}" "$work/$database"
   ../../.ci/servers stop "$database"
 done

@@ -150,8 +150,7 @@ fn a_postgres_truncation_of_many_equal_rows_is_retracted_in_pieces() {
     job.reaches(&["490000"]);
     db.run("TRUNCATE t; INSERT INTO t VALUES (7), (7)");
     job.reaches(&["14"]);
-    let hash = 0x7366_d8e2_030a_2c36_6e13_b772_e294_44e4_u128.to_be_bytes().to_vec();
-    let golden = (vec![3, 200, 3], hash, vec![3, 14, 3, 200, 3, 0, 3, 4]);
+    let golden = (vec![3, 192, 8], vec![0x81, 7], vec![3, 14, 3, 192, 8, 0, 3, 4]);
     assert_eq!(job.harness.state_rows("normalize-1", "rows").unwrap(), [golden]);
 }
 

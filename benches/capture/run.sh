@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Change capture beside Debezium's embedded engine, on PostgreSQL and MariaDB. Takes about six minutes.
+# Change capture beside Debezium's embedded engine, on PostgreSQL and MariaDB. Takes about eight minutes.
 #
 #   benches/capture/run.sh target/release/keystead [postgres] [mariadb]
 #

@@ -307,7 +307,8 @@ fn from(savepoint: &str) -> String {
 /// A view `v` of the ids of a table `t`, with state in every partition.
 fn view_of_ids() -> Option<(Postgres, Embedded)> {
     let (postgres, grid) = (Postgres::start()?, Embedded::start());
-    postgres.run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM generate_series(1, 40) n");
+    postgres
+        .run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM generate_series(1, 4000) n");
     let table = postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED, n INT");
     grid.client.sql(&format!("{table} CREATE MATERIALIZED VIEW v AS SELECT id FROM t"));
     grid.client.agrees_with(&postgres, "SELECT id FROM t");

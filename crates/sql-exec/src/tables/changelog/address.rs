@@ -53,7 +53,8 @@ impl Address {
     }
 }
 
-/// A tag with the sign and length, which no other type has, and one to eight bytes.
+/// A tag with the sign and length, which no other type has, and one to eight bytes. With the nine bytes of
+/// `put_sortable`, a key of two integers would be hashed.
 #[inline]
 fn put_integer(out: &mut Vec<u8>, number: i64) {
     let magnitude = if number < 0 { !number } else { number };

@@ -73,6 +73,13 @@ pub(super) fn decode(mut input: Bytes) -> Option<Message> {
     })
 }
 
+/// When the server sent a message of the log, and for the start of a transaction when that committed. In microseconds.
+pub(super) fn times(message: &[u8]) -> Option<(i64, Option<i64>)> {
+    let time_at = |at: usize| message.get(at..)?.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
+    let sent = time_at(17).filter(|_| message[0] == b'w')?;
+    Some((sent, time_at(34).filter(|_| message[25] == b'B')))
+}
+
 fn take(input: &mut Bytes, length: usize) -> Option<Bytes> {
     (length <= input.len()).then(|| input.split_to(length))
 }

@@ -6,8 +6,10 @@ pub mod metadata;
 pub mod process;
 
 use keystead::Grid;
-use keystead::clock::{self, Instant};
+use keystead::clock::{self, Instant, WallClock};
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Long enough for a loaded machine. Tests wait for a condition and never sleep for the whole timeout.
@@ -56,4 +58,14 @@ pub async fn start_three(dir: &Path, partitions: u32) -> (Vec<String>, Vec<Grid>
         peer.wait_ready(TIMEOUT).await.expect("serves");
     }
     (seeds, peers)
+}
+
+/// A clock plus an offset in milliseconds.
+#[derive(Clone)]
+pub struct Ahead(pub Arc<AtomicU64>, pub Arc<dyn WallClock>);
+
+impl WallClock for Ahead {
+    fn unix_ms(&self) -> u64 {
+        self.1.unix_ms() + self.0.load(Ordering::SeqCst)
+    }
 }

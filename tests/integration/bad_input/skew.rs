@@ -1,22 +1,11 @@
 //! Clock skew: a peer reports an offset of 500 ms or more, and stops leading at 10 s.
 
-use crate::common::{TIMEOUT, addresses, free_ports, start_peer, until};
+use crate::common::{Ahead, TIMEOUT, addresses, free_ports, start_peer, until};
 use keystead::Grid;
-use keystead::clock::WallClock;
 use keystead::node::{GridService, Ports};
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// The system clock plus an offset in milliseconds.
-#[derive(Clone)]
-struct Ahead(Arc<AtomicU64>, Arc<dyn WallClock>);
-
-impl WallClock for Ahead {
-    fn unix_ms(&self) -> u64 {
-        self.1.unix_ms() + self.0.load(Ordering::SeqCst)
-    }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_with_a_wrong_clock_is_reported_and_leads_nothing() {

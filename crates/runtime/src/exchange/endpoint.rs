@@ -31,6 +31,8 @@ pub(crate) struct PushRequest {
 pub(crate) struct Settled {
     /// No timer is left up to this time. `None` while it has work from a scan, a restore or an acknowledged record.
     pub watermark: Option<Timestamp>,
+    /// Its first processing timer.
+    pub timer: Option<Timestamp>,
     /// The positions in the journal that it follows, and of its output.
     pub input: u64,
     pub output: u64,

@@ -165,6 +165,7 @@ impl RunningStage {
             None if timer == Some(Timestamp::MIN) || self.input.front().is_some_and(is_inherited) => None,
             None => Some(self.stage.watermark().min(timer.map_or(Timestamp::MAX, Timestamp::previous))),
         };
+        settled.timer = self.stage.next_timer(TimeDomain::Processing);
         settled.input = self.reader.as_ref().map_or(0, |reader| reader.follower.position);
         settled.output = self.progress.position;
     }

@@ -31,6 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Goal {
     watermark: Timestamp,
+    /// Processing timers up to this time must have fired, because a step's clock can be behind a `NOW()` in its input.
+    clock: Option<Timestamp>,
     /// The position in its map's journal.
     input: Option<u64>,
     /// The position of its output, once it has processed that input.
@@ -41,7 +43,7 @@ pub(super) struct Goal {
 
 impl Goal {
     fn at(watermark: Timestamp) -> Self {
-        Goal { watermark, input: None, output: None, steps: 0 }
+        Goal { watermark, clock: None, input: None, output: None, steps: 0 }
     }
 }
 
@@ -123,6 +125,7 @@ impl Runtime {
     pub(crate) async fn flush_one(&self, row: &PipelineRow) -> Result<()> {
         // The output watermarks of the nodes that depend on a map.
         let (graph, mut reached) = (&row.graph, BTreeMap::<usize, Timestamp>::new());
+        let clock = Some(Timestamp(self.env.clock.unix_ms().cast_signed()));
         for (node, each) in graph.nodes.iter().enumerate() {
             let inputs: Vec<_> = graph.inputs(node).map(|edge| reached.get(&graph.edges[edge].from).copied()).collect();
             let watermark = match each.role {
@@ -133,7 +136,7 @@ impl Runtime {
                 _ if is_constant(each) => self.drain_node(row, node, Goal::at(Timestamp::MAX)).await?.0,
                 Role::Operator if inputs.iter().any(Option::is_some) => {
                     let input = inputs.into_iter().min().flatten().unwrap_or(Timestamp::MIN);
-                    self.drain_node(row, node, Goal::at(input)).await?.0
+                    self.drain_node(row, node, Goal { clock, ..Goal::at(input) }).await?.0
                 }
                 _ => continue,
             };
@@ -214,7 +217,8 @@ impl Leader<'_> {
         let sender = shared.senders.get(&(node, self.shard));
         let (settled, (outgoing, _)) = shared.settled.get(&node).zip(sender).ok_or_else(unexpected)?;
         goal.steps = settled.steps;
-        if settled.watermark >= Some(goal.watermark) && Some(settled.input) >= goal.input {
+        let is_due = settled.timer.zip(goal.clock).is_some_and(|(timer, clock)| timer <= clock);
+        if !is_due && settled.watermark >= Some(goal.watermark) && Some(settled.input) >= goal.input {
             goal.output.get_or_insert(settled.output);
         }
         Ok(goal.output.filter(|position| outgoing.has_delivered(*position)).map(|_| outgoing.watermark))

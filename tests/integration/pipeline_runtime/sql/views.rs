@@ -1,13 +1,15 @@
 //! Views and jobs that follow tables of the grid.
 
 use super::{one_peer, pipelines, refusal, rows, run, sorted, text};
-use crate::common::until;
+use crate::common::{Ahead, until};
 use crate::pipeline_runtime::peers::Peers;
 use keystead::Client;
 use keystead::client::CallOptions;
+use keystead::node::Ports;
 use keystead::types::{Condition, Eviction, KeyCodec, MapOptions, MapSpec, Op, Value, ValueCodec};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 const TABLES: &str = "CREATE TABLE t (id BIGINT PRIMARY KEY NOT ENFORCED, g BIGINT, n BIGINT);
@@ -235,6 +237,27 @@ async fn rows_enter_and_leave_a_view_as_time_passes() {
     let by_date = "CREATE TABLE log (d DATE); CREATE MATERIALIZED VIEW w AS SELECT * FROM log WHERE d = CURRENT_DATE";
     assert!(refusal(&client, by_date).await.contains("would not change with NOW()"));
     grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flush_waits_for_rows_stamped_by_a_clock_that_is_ahead() {
+    // Only the first peer's, and by less than the grid corrects.
+    let lead_ms = std::cell::Cell::new(800);
+    let peers = Peers::start(3, |builder| {
+        let ports = Ports::with_backend(keystead::config::Backend::Sled, None);
+        let clock = Arc::new(Ahead(Arc::new(lead_ms.take().into()), ports.clock.clone()));
+        builder.ports(Ports { clock, ..ports })
+    })
+    .await;
+    let client = peers.grid(0).client().await.expect("connects");
+    let script = "CREATE TABLE t (n INT PRIMARY KEY, ts TIMESTAMP);
+        CREATE MATERIALIZED VIEW v AS SELECT COUNT(*) AS n FROM t WHERE ts <= NOW()";
+    run(&client, script).await;
+    for round in 1..=3 {
+        let values = Vec::from_iter((0..40).map(|n| format!("({}, NOW())", 40 * round + n))).join(", ");
+        let script = format!("INSERT INTO t VALUES {values}; FLUSH; SELECT * FROM v");
+        assert_eq!(rows::<(i64,)>(&client, &script).await, [(40 * round,)]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -94,7 +94,11 @@ fn is_only_form(column: &Attribute, size: &Size, content: &str, given: Given) ->
                 && shape.trim_start_matches('-').trim_start_matches('9') == fraction
         }
         (Kind::Date, Given::Text) => shape == "9999-99-99",
-        (Kind::Time, Given::Text) => shape == format!("99:99:99{fraction}"),
+        (Kind::Time, Given::Text) => {
+            let sign = usize::from(content.starts_with('-') && content.contains(|it| matches!(it, '1'..='9')));
+            let hundreds = usize::from(shape[sign..].starts_with("999") && !content[sign..].starts_with('0'));
+            shape[sign + hundreds..] == format!("99:99:99{fraction}")
+        }
         (Kind::DateTime | Kind::Timestamp, Given::Text) => shape == format!("9999-99-99 99:99:99{fraction}"),
         // The server would drop a date from a time, and read a time as a date.
         (Kind::Time, _) => !shape.trim_start_matches('-').contains(['-', ' ', 'T']),

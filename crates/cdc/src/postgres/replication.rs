@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender, error::TryRecvError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio_postgres::config::Host;
 
 /// What is received ahead of the reader, apart from one larger message.
 const AHEAD_BYTES: usize = 4 << 20;
@@ -26,7 +27,7 @@ const UNANSWERED: u32 = 240;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(32);
 /// There is no such pause while a read gives this much.
-const ENOUGH_BYTES: usize = 64 << 10;
+const ENOUGH_BYTES: usize = 32 << 10;
 
 type Received = Result<(Vec<Bytes>, OwnedSemaphorePermit)>;
 
@@ -52,13 +53,16 @@ impl Replication {
         );
         let ((sender, received), confirmed) = (mpsc::unbounded_channel(), Arc::<AtomicU64>::default());
         let (shared, (started, has_started)) = (confirmed.clone(), std::sync::mpsc::sync_channel(1));
+        // A Unix socket holds only some hundred messages, and the server would wait for the rest of a long pause.
+        let is_local = matches!(database.endpoint()?.0.get_hosts(), [Host::Unix(_)]);
+        let longest_pause = if is_local { SHORTEST_PAUSE } else { LONGEST_PAUSE };
         let work = async move {
             let wire = match Wire::start(&database, &user, &command).await {
                 Ok(wire) => wire,
                 Err(error) => return drop(started.send(Err(error))),
             };
             drop(started.send(Ok(())));
-            if let Err(error) = receive(wire, &sender, &shared).await {
+            if let Err(error) = receive(wire, &sender, &shared, longest_pause).await {
                 drop(sender.send(Err(error)));
             }
         };
@@ -113,14 +117,19 @@ impl Lag {
     }
 
     /// Adds about a tenth to the delay that changes have already.
-    fn pause(&self) -> Duration {
+    fn pause(&self, longest: Duration) -> Duration {
         let micros = u64::try_from(self.sent.saturating_sub(self.committed)).unwrap_or(0);
-        Duration::from_micros(micros / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+        Duration::from_micros(micros / 10).clamp(SHORTEST_PAUSE, longest)
     }
 }
 
 #[allow(clippy::disallowed_methods, reason = "no simulation reaches a database")]
-async fn receive(mut wire: Wire, sender: &UnboundedSender<Received>, confirmed: &AtomicU64) -> Result<()> {
+async fn receive(
+    mut wire: Wire,
+    sender: &UnboundedSender<Received>,
+    confirmed: &AtomicU64,
+    longest_pause: Duration,
+) -> Result<()> {
     let (room, mut ticks) = (Arc::new(Semaphore::new(AHEAD_BYTES)), tokio::time::interval(STATUS_EVERY));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut messages, mut written, mut unanswered, mut lag) = (Vec::new(), 0, 0, Lag::default());
@@ -139,7 +148,7 @@ async fn receive(mut wire: Wire, sender: &UnboundedSender<Received>, confirmed: 
             Ok(permit) = room.clone().acquire_many_owned(bytes as u32), if !messages.is_empty() => {
                 drop(sender.send(Ok((std::mem::take(&mut messages), permit))));
                 if bytes < ENOUGH_BYTES {
-                    std::thread::sleep(lag.pause());
+                    std::thread::sleep(lag.pause(longest_pause));
                 }
             }
             _ = ticks.tick() => {
@@ -179,7 +188,7 @@ mod tests {
         let mut lag = Lag::default();
         let pauses = messages.map(|message| {
             lag.note(&message);
-            lag.pause().as_millis()
+            lag.pause(LONGEST_PAUSE).as_millis()
         });
         assert_eq!(pauses, [1, 4, 4, 32, 1, 1]);
     }

@@ -47,7 +47,7 @@ const TABLES: &str = "SELECT c.oid, c.relkind, c.relreplident, c.relfilenode, c.
     greatest(c.reltuples, 0)::int8, EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid), row_security_active(c.oid), \
     (SELECT string_agg(xmin::text, ',' ORDER BY inhrelid) FROM pg_inherits \
         WHERE inhrelid = ANY (ARRAY(SELECT pg_partition_ancestors(c.oid)::oid))), \
-    nullif(c.reltoastrelid, 0), (SELECT min(oid) FROM pg_publication_rel WHERE prrelid = c.oid) \
+    nullif(c.reltoastrelid, 0), (SELECT string_agg(oid::text, ',') FROM pg_publication_rel WHERE prrelid = c.oid) \
     FROM (SELECT 0, $1 UNION ALL SELECT 1, relid FROM pg_partition_tree($1) WHERE isleaf AND level > 0) t(n, id) \
     JOIN pg_class c ON c.oid = t.id ORDER BY n";
 
@@ -179,9 +179,11 @@ impl Definition {
     pub(super) fn is_logged_until(&self, new: &Definition) -> bool {
         let (before, after) = (Versions::parse(&self.column_versions), Versions::parse(&new.column_versions));
         let mut rewritten = self.files.iter().filter(|(id, old)| new.files.get(id).is_some_and(|new| new.0 != old.0));
+        // Its new file most likely comes from a TRUNCATE. With snapshots, the table is read again in any case.
+        let is_untraced_partition = |id| self.is_partitioned && !before.stayed_logged(&before, id);
         (self.id, &self.publication_version) == (new.id, &new.publication_version)
             && before.has_types_of(&after)
-            && rewritten.all(|(id, _)| before.stayed_logged(&after, *id))
+            && rewritten.all(|(id, _)| before.stayed_logged(&after, *id) || is_untraced_partition(*id))
     }
 
     /// Whether the log has had every change to the rows between this definition and a newer one.

@@ -33,7 +33,7 @@ pub(super) struct Versions<'a> {
     witnesses: BTreeSet<&'a str>,
 }
 
-/// The text of a table's versions. `witnesses` has the table or each partition, with the ids of those objects.
+/// The text of a table's versions. `witnesses` has the table or each partition, with lists of those objects' ids.
 pub(super) fn read<'a>(
     session: &Session,
     columns: impl Iterator<Item = &'a str>,
@@ -43,7 +43,9 @@ pub(super) fn read<'a>(
     let own = Vec::from_iter(types.filter(|id| *id >= FIRST_USER_ID).map(|id| id.to_string())).join(",");
     let found = (!own.is_empty()).then(|| session.row(TYPES.replace("$1", &own))).transpose()?;
     let (types, renames) = found.as_ref().map_or(("", ""), |row| (row.text(0), row.text(1)));
-    let witnesses = witnesses.flat_map(|(table, ids)| ids.into_iter().flatten().map(move |id| format!("{table}:{id}")));
+    let witnesses = witnesses.flat_map(|(table, lists)| {
+        lists.into_iter().flatten().flat_map(|list| list.split(',')).map(move |id| format!("{table}:{id}"))
+    });
     Ok(format!("{};{types};{renames};{}", Vec::from_iter(columns).join(","), Vec::from_iter(witnesses).join(",")))
 }
 

@@ -102,11 +102,26 @@ fn a_source_without_snapshots_stops_if_its_postgres_table_was_unlogged() {
 }
 
 #[test]
+fn a_source_without_snapshots_continues_after_a_postgres_partition_is_truncated() {
+    let tables = "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE p PARTITION OF t DEFAULT";
+    let Some(db) = Db::new(tables) else { return };
+    let mut follower = db.follow(db.settings().changes_only());
+    for statements in ["", "TRUNCATE p", "TRUNCATE t", "VACUUM FULL p"] {
+        db.run(statements);
+        follower.try_compare().unwrap();
+    }
+    db.run("INSERT INTO t VALUES (1)");
+    follower.until(|it| it.rows.len() == 1);
+}
+
+#[test]
 fn a_postgres_table_that_is_published_by_name_is_not_read_again_for_a_new_file() {
     let Some(db) = Db::new("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)") else { return };
+    db.run(&format!("CREATE PUBLICATION {}_older FOR TABLE t", db.schema));
     let mut follower = db.follow(db.settings());
     follower.catch_up(&db);
     assert!(db.session.rows(UNLOGGED_WRITE).is_err());
+    db.run(&format!("DROP PUBLICATION {}_older", db.schema));
     db.run("VACUUM FULL t");
     follower.try_compare().unwrap();
     assert_eq!(follower.truncations(), 0);

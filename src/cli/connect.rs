@@ -1,6 +1,6 @@
 //! Connects a command's client.
 
-use super::args::Connection;
+use super::args::{Connection, DEFAULT_TIMEOUT_S};
 use super::security::SecurityArgs;
 use crate::client::{Client, ClientConfig};
 use crate::error::{Code, Error, Result};
@@ -26,13 +26,22 @@ impl SecurityArgs {
         self.connect_with(connection, ClientConfig { ack, ..ClientConfig::default() })
     }
 
-    /// Connects a client whose peer may itself wait this long for another system, on top of the timeout.
+    /// Connects a client for scripts. They cannot be sent again, so it waits longer for a peer that has paused.
+    #[cfg(feature = "sql")]
+    pub(super) fn connect_for_scripts<'a>(&'a self, connection: &'a Connection) -> Connecting<'a> {
+        self.connect_with(
+            connection,
+            ClientConfig { keepalive: Some(Duration::from_secs(10)), ..ClientConfig::default() },
+        )
+    }
+
+    /// Connects a client whose peer may itself wait this long for another system, on top of the default timeout.
     pub(super) fn connect_patient<'a>(&'a self, connection: &'a Connection, wait: Duration) -> Connecting<'a> {
         let config = ClientConfig::default();
         self.connect_waiting(
             connection,
             ClientConfig { attempt_timeout: config.attempt_timeout + wait, ..config },
-            wait,
+            if connection.timeout == DEFAULT_TIMEOUT_S { wait } else { Duration::ZERO },
         )
     }
 

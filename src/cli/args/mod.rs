@@ -38,9 +38,12 @@ pub struct Connection {
     )]
     pub endpoint: Vec<String>,
     /// Timeout for each request in seconds, including retries
-    #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = DEFAULT_TIMEOUT_S, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub timeout: u64,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
 }
+
+/// The default of `--timeout`.
+pub(super) const DEFAULT_TIMEOUT_S: u64 = 5;

@@ -97,7 +97,8 @@ impl SqlSession {
 /// The error of a call that has been sent.
 fn broken(status: &tonic::Status) -> Error {
     if status.details().is_empty() && error_of(status).code == Code::PeerUnreachable {
-        lost()
+        let error = lost();
+        Error { what: format!("{} ({})", error.what, status.message()), ..error }
     } else {
         error_of(status)
     }

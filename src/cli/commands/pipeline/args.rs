@@ -24,7 +24,10 @@ pub(crate) enum PipelineCommand {
     #[command(after_help = "Example:\n  keystead pipeline resume rolling-total")]
     Resume(NameArgs),
     /// Remove a pipeline and delete its state; what it wrote to maps and files stays
-    #[command(after_help = "Example:\n  keystead pipeline cancel rolling-total")]
+    #[command(
+        after_help = "With the default timeout, it waits 12 s more for a database to drop a replication slot.\n\n\
+        Example:\n  keystead pipeline cancel rolling-total"
+    )]
     Cancel(NameArgs),
     /// Take a savepoint of a pipeline's last state, and remove the pipeline
     Stop(StopArgs),

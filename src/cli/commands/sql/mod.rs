@@ -75,7 +75,7 @@ pub(crate) async fn sql(args: &SqlArgs, security: &SecurityArgs, out: &mut (dyn 
     };
     let mut signals = Signals::new()?;
     if !args.local {
-        return run(args, &security.connect(&args.connection).await?, script, &mut signals, out).await;
+        return run(args, &security.connect_for_scripts(&args.connection).await?, script, &mut signals, out).await;
     }
     // A partition computes nothing while it commits, so each core needs several.
     let partitions = std::thread::available_parallelism().map_or(4, |cores| cores.get().min(3) as u32 * 4);

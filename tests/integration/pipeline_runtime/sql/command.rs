@@ -1,9 +1,11 @@
 //! `keystead sql`: scripts, formats, the example, and the shell on a terminal.
 
 use super::{TICKS, numbers};
+use crate::pipeline_runtime::peers::Peers;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -96,4 +98,21 @@ fn the_shell_edits_shows_live_results_and_keeps_history() {
     }
     let output = output.expect("python3 runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_survives_a_pause_of_its_peer() {
+    let peers = Peers::start(1, |builder| builder).await;
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_keystead"));
+    let script = format!("{TICKS} SELECT * FROM ticks");
+    command.args(["sql", "--format", "jsonl", "--endpoint", peers.grid(0).address(), "-e", &script]);
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    lines.next_line().await.expect("reads").expect("a first row");
+    let frozen = peers.freeze(0);
+    keystead::clock::sleep(std::time::Duration::from_secs(6)).await;
+    drop(frozen);
+    for _ in 0..200 {
+        lines.next_line().await.expect("reads").expect("the query continues");
+    }
 }

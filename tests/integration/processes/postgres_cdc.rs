@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 const PASSWORD: &str = "keystead-test-password";
 
+#[track_caller]
 fn stdout(output: Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -92,6 +93,7 @@ impl Client {
         String::from_utf8(self.command(arguments).stdout).unwrap()
     }
 
+    #[track_caller]
     fn sql(&self, statements: &str) -> String {
         stdout(self.command(&["sql", "--format", "csv", "-e", statements]))
     }
@@ -232,6 +234,36 @@ fn a_postgres_slot_outlives_a_savepoint_is_watched_by_doctor_and_goes_with_its_j
 }
 
 #[test]
+fn a_postgres_slot_stays_if_a_partition_cannot_say_that_it_has_loaded_the_savepoint() {
+    let Some(postgres) = Postgres::start() else { return };
+    postgres.run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(3, dir.path(), &["--partitions", "3", "--replicas", "1"]);
+    start(&mut peers);
+    let client = Client(vec![peers[2].address.clone()]);
+    client.sql(&postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED"));
+    // In one round at least, the source's peer stays.
+    for victim in 0..2 {
+        let setting = format!("SET 'execution.checkpointing.savepoint-dir' = '{}/saved';", dir.path().display());
+        client.sql("CREATE MATERIALIZED VIEW v AS SELECT id FROM t");
+        client.agrees_with(&postgres, "SELECT id FROM t");
+        client.sql(&format!("{setting} CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, -id AS minus FROM t"));
+        client.agrees_with(&postgres, "SELECT id, -id FROM t");
+        peers[victim].kill();
+        until(|| {
+            if client.command(&["pipeline", "cancel", "view-v"]).status.success() {
+                Ok(())
+            } else {
+                Err(peers[2].words())
+            }
+        });
+        assert_eq!(postgres.slots_and_publications(), 2 * (victim + 1));
+        start(&mut peers[victim..=victim]);
+        client.sql("DROP MATERIALIZED VIEW v");
+    }
+}
+
+#[test]
 fn a_local_grid_leaves_no_slot_in_postgres() {
     let Some(postgres) = Postgres::start() else { return };
     postgres.run("CREATE TABLE t (id int PRIMARY KEY)");
@@ -366,10 +398,11 @@ fn a_cancellation_that_cannot_reach_postgres_says_which_slot_is_left() {
     let Some(postgres) = Postgres::start() else { return };
     let grid = Embedded::start();
     postgres.run("CREATE TABLE t (id int PRIMARY KEY)");
-    let views =
-        ["a", "b", "c", "d", "e"].map(|name| format!("CREATE MATERIALIZED VIEW {name} AS SELECT * FROM t;")).concat();
+    let views = ["a", "b", "c", "d", "e", "f"]
+        .map(|name| format!("CREATE MATERIALIZED VIEW {name} AS SELECT * FROM t;"))
+        .concat();
     grid.client.sql(&(postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED") + &views));
-    until(|| if postgres.slots_and_publications() == 10 { Ok(()) } else { Err("a slot is missing".to_owned()) });
+    until(|| if postgres.slots_and_publications() == 12 { Ok(()) } else { Err("a slot is missing".to_owned()) });
     let slots = postgres.run("SELECT slot_name FROM pg_replication_slots");
     stdout(postgres.control("stop"));
     let warn = |arguments: [&str; 3]| {
@@ -389,6 +422,8 @@ fn a_cancellation_that_cannot_reach_postgres_says_which_slot_is_left() {
 
     // A server that does not answer takes longer than the command's usual timeout.
     let silent = std::net::TcpListener::bind(("127.0.0.1", postgres.port)).unwrap();
+    let impatient = grid.client.refusal(&["pipeline", "cancel", "view-f", "--timeout", "1"]);
+    assert!(impatient.contains("KS3"), "{impatient}");
     for warning in [["pipeline", "cancel", "view-d"], ["sql", "-e", "STOP JOB 'view-e'"]].map(warn) {
         assert!(warning.contains("may be left") && warning.contains("pg_drop_replication_slot"), "{warning}");
     }

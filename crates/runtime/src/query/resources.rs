@@ -77,8 +77,13 @@ impl Runtime {
         // A source commits a resource's name before it creates it, so behind the fence it begins no other.
         let fence = Some(self.freeze(row).await.map_err(by_hand)?.revision);
         let fenced = self.probe(row, Probe { fence, hold: false }, WARNING_TIMEOUT).await;
-        if fenced.as_ref().is_ok_and(|all| !have_loaded(all)) {
-            return Err(by_hand(Error::new(Code::ConditionFailed, "the pipeline had not loaded its savepoint")));
+        match &fenced {
+            Ok(shards) if !have_loaded(shards) => {
+                return Err(by_hand(Error::new(Code::ConditionFailed, "the pipeline had not loaded its savepoint")));
+            }
+            // The silent shard may not have loaded it.
+            Err(error) if row.restore.is_some() => return Err(by_hand(error.clone())),
+            _ => {}
         }
         let release = |it| self.call_resource(row, it, |resource, at| Ok(resource.release(at).err()), RELEASE_TIMEOUT);
         let outcomes = join_all(resources.into_iter().map(release)).await.into_iter();

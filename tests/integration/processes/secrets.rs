@@ -76,7 +76,8 @@ fn a_job_follows_its_password_through_a_kill_a_join_and_a_restore_and_saves_it_n
     };
     // Without a key, a row that is written twice is there twice.
     psql(
-        "CREATE ROLE @ LOGIN; CREATE SCHEMA AUTHORIZATION @; SET ROLE @; CREATE TABLE @.seen (n int, word text);
+        "CREATE ROLE @ LOGIN; ALTER ROLE @ SET search_path = @; CREATE SCHEMA AUTHORIZATION @; SET ROLE @;
+        CREATE TABLE @.seen (n int, word text);
         CREATE TABLE @.words (n int PRIMARY KEY, word text); INSERT INTO @.words VALUES (0, 'even'), (1, 'odd')",
     );
     set_password(1);

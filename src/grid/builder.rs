@@ -38,6 +38,7 @@ pub struct GridBuilder {
     savepoints: stream::SavepointSettings,
     ports: Option<Ports>,
     temporary: bool,
+    no_data: bool,
     adjust: Option<Adjust>,
     log_limit: Option<u64>,
     listeners: Listeners,
@@ -61,6 +62,7 @@ impl Default for GridBuilder {
             savepoints: Default::default(),
             ports: None,
             temporary: false,
+            no_data: false,
             adjust: None,
             log_limit: None,
             listeners: Listeners::new(),
@@ -137,6 +139,14 @@ impl GridBuilder {
     pub fn memory(mut self) -> Self {
         self.config.backend = Backend::Memory;
         self.temporary = true;
+        self
+    }
+
+    /// Joins the grid at the seeds as a peer that serves clients and queries, but holds no partition and never votes.
+    /// Every start is a new member, which the grid removes when it has stopped.
+    #[must_use]
+    pub fn no_data(mut self) -> Self {
+        self.no_data = true;
         self
     }
 
@@ -354,7 +364,16 @@ impl GridBuilder {
                 .inspect(|routes| services = routes.clone())
         };
         let (partitions_given, savepoints) = (self.partitions_given, self.savepoints);
-        let parts = NodeParts { settings, partitions_given, ports: ports.clone(), tasks, registry, kinds, savepoints };
+        let parts = NodeParts {
+            settings,
+            partitions_given,
+            no_data: self.no_data,
+            ports: ports.clone(),
+            tasks,
+            registry,
+            kinds,
+            savepoints,
+        };
         let node = Node::start_from(parts, routes).await?;
         let stop_listeners = CancellationToken::new();
         let http = http.map(|bound| bound.serve(&node, services, &node.acceptor(), stop_listeners.clone()));

@@ -17,7 +17,7 @@ pub struct Peer {
     http: String,
     data: PathBuf,
     pub seeds: Vec<String>,
-    options: Vec<String>,
+    pub options: Vec<String>,
     child: Option<PeerProcess>,
 }
 

@@ -6,7 +6,7 @@ use super::retry::{Failure, Order, Policy, Timeout};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::types::{HybridTime, KeyCodec, MapDescriptor, MapSpec, NodeId, ValueCodec};
 use keystead_meta::{Preview, WhatIf};
 use keystead_wire as wire;
@@ -91,6 +91,24 @@ impl Client {
     pub async fn members(&self) -> Result<Vec<MemberInfo>> {
         let reply = self.ask(|mut client| async move { client.members(v1::MembersRequest {}).await }).await?;
         reply.members.into_iter().map(wire::member_from_wire).collect()
+    }
+
+    /// Splits the members into those that may hold partitions, and those that were started with `--no-data`.
+    ///
+    /// # Errors
+    /// As [`Client::members`].
+    #[doc(hidden)]
+    pub async fn members_by_data(&self) -> Result<(Vec<MemberInfo>, Vec<MemberInfo>)> {
+        let members = self.members().await?;
+        if members.iter().all(|member| member.replicas > 0) {
+            return Ok((members, Vec::new()));
+        }
+        let without = match self.partitioning().await {
+            // Earlier releases refuse the call, and have no such members.
+            Err(error) if error.code.retry() == Retry::Never => Vec::new(),
+            answer => answer?.members_without_data,
+        };
+        Ok(members.into_iter().partition(|member| !without.contains(&member.id)))
     }
 
     /// Permanently removes a member, given by name or id. If it is alive, its replicas move to other peers first.

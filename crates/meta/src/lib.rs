@@ -25,6 +25,7 @@ mod fuzz;
 mod keys;
 mod members;
 mod moves;
+pub mod no_data;
 pub mod partitions;
 mod pause;
 pub mod pipelines;

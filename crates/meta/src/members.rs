@@ -2,6 +2,7 @@
 
 use super::codec::Extra;
 use super::keys::MetaKey;
+use super::no_data;
 use super::planner::{RowChange, missing};
 use super::rows::{MemberIntent, MemberRow, RemovedRow};
 use super::view::{MetaView, Versioned};
@@ -60,8 +61,8 @@ pub fn intend(view: &MetaView, who: &str, intent: MemberIntent) -> Result<(NodeI
         let what = "the member is being removed, which cannot be undone";
         return Err(Error::new(Code::InvalidRequest, what).at(who));
     }
-    let stays = |other: &&Versioned<MemberRow>| other.row.node != row.node && other.row.intent == MemberIntent::Active;
-    if intent != MemberIntent::Active && !view.members.values().any(|other| stays(&other)) {
+    let stays = |other: &MemberRow| other.node != row.node && other.intent == MemberIntent::Active;
+    if intent != MemberIntent::Active && !view.data_members().any(stays) {
         let what = "no other member is left to take over what this one holds";
         return Err(Error::new(Code::InvalidRequest, what).at(who).remedy("start another peer first"));
     }
@@ -89,11 +90,16 @@ pub fn removed(view: &MetaView, voters: &BTreeSet<NodeId>) -> Result<Vec<RowChan
     let mut meta = placed.row.clone();
     meta.version += 1;
     meta.learners.retain(|(_, at)| *at != node);
-    let note = RemovedRow { node, name: member.row.name.clone(), extra: Extra::new() };
+    let extra = if member.row.holds_data() { Extra::new() } else { no_data::mark() };
+    let note = RemovedRow { node, name: member.row.name.clone(), extra };
     let known = view.removed.get(&node).map(|row| row.revision);
-    Ok(vec![
+    let mut changes = vec![
         RowChange::of(&MetaKey::Placement(GroupId::META), Some(placed.revision), &meta)?,
         RowChange::of(&MetaKey::Removed(node), known, &note)?,
         RowChange::delete(&MetaKey::Member(node), member.revision),
-    ])
+    ];
+    if !member.row.holds_data() {
+        changes.extend(no_data::forget_oldest(view));
+    }
+    Ok(changes)
 }

@@ -210,7 +210,7 @@ impl MetaView {
     /// Whether a member can run every unfinished pipeline that some member which `counts` can run.
     pub(super) fn runs_pipelines(&self, member: &MemberRow, counts: impl Fn(NodeId) -> bool) -> bool {
         let can_run = |member: &MemberRow, kind: &String| Capabilities::of(member).pipelines.contains(kind);
-        let others = || self.members.values().map(|other| &other.row).filter(|other| counts(other.node));
+        let others = || self.data_members().filter(|other| counts(other.node));
         let mut unfinished = self.extensions.pipelines.all().filter(|each| each.row.state != PipelineState::Finished);
         unfinished.all(|each| can_run(member, &each.row.kind) || !others().any(|other| can_run(other, &each.row.kind)))
     }
@@ -255,7 +255,8 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
         let feature = if version < CONVERSIONS_VERSION {
             "pipelines"
         } else {
-            "transactions, tables of the grid, workers, secrets, repartitioning and restoring a changed SQL job"
+            "transactions, tables of the grid, workers, secrets, peers without data, repartitioning and restoring a \
+             changed SQL job"
         };
         let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
         return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));

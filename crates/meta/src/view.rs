@@ -173,8 +173,7 @@ impl MetaView {
     /// leading.
     pub fn needed_tasks(&self, counts: impl Fn(NodeId) -> bool) -> BTreeMap<&str, u32> {
         let mut needed = BTreeMap::new();
-        let members = self.members.values().filter(|member| counts(member.row.node));
-        for task in members.flat_map(|member| &member.row.tasks) {
+        for task in self.data_members().filter(|member| counts(member.node)).flat_map(|member| &member.tasks) {
             let version = needed.entry(task.name.as_str()).or_insert(task.version);
             *version = task.version.max(*version);
         }

@@ -143,7 +143,8 @@ impl Electorate<'_> {
     }
 
     fn may_vote(&self, node: NodeId) -> bool {
-        let is_active = self.view.member(node).is_some_and(|row| row.intent == MemberIntent::Active);
+        let is_active =
+            self.view.member(node).is_some_and(|row| row.intent == MemberIntent::Active && row.holds_data());
         // A replacement member takes over the vote immediately, because the next failure may come soon.
         let is_replaced = self.liveness.heir.is_some() && !self.liveness.alive.contains(&node);
         is_active && !is_replaced && !self.liveness.gone.contains(&node)

@@ -116,6 +116,8 @@ pub struct MemberView<'a> {
     replicas: u32,
     trouble: Option<&'a str>,
     tasks: &'a [String],
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    no_data: bool,
 }
 
 impl<'a> MemberView<'a> {
@@ -132,7 +134,14 @@ impl<'a> MemberView<'a> {
             replicas: member.replicas,
             trouble: member.trouble.as_deref(),
             tasks: &member.tasks,
+            no_data: false,
         }
+    }
+
+    /// Says whether it was started with `--no-data`.
+    #[must_use]
+    pub fn without_data(self, no_data: bool) -> Self {
+        MemberView { no_data, ..self }
     }
 }
 

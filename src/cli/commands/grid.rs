@@ -39,13 +39,14 @@ pub(crate) async fn members(args: &MembersArgs, security: &SecurityArgs, out: &m
     if let Some(seconds) = args.wait {
         waiting::until_whole(client, Duration::from_secs(seconds.into())).await?;
     }
-    let members = client.members().await?;
+    let (with_data, without_data) = client.members_by_data().await?;
+    let members = with_data.into_iter().map(|it| (it, false)).chain(without_data.into_iter().map(|it| (it, true)));
     if as_json {
-        return output::json(out, &json!(members.iter().map(MemberView::of).collect::<Vec<_>>()));
+        let view = |(member, no_data)| json!(MemberView::of(&member).without_data(no_data));
+        return output::json(out, &json!(members.map(view).collect::<Vec<_>>()));
     }
     let rows: Vec<Vec<String>> = members
-        .into_iter()
-        .map(|member| {
+        .map(|(member, no_data)| {
             let state = super::movement::shown_state(&member);
             vec![
                 member.name,
@@ -56,7 +57,7 @@ pub(crate) async fn members(args: &MembersArgs, security: &SecurityArgs, out: &m
                 member.leaders.to_string(),
                 member.replicas.to_string(),
                 few(&member.tasks),
-                member.trouble.unwrap_or_default(),
+                member.trouble.or_else(|| no_data.then(|| "no data".to_owned())).unwrap_or_default(),
             ]
         })
         .collect();

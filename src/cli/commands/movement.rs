@@ -40,6 +40,7 @@ fn show_progress(replicas: u32) {
 /// The state of the grid at one poll.
 struct GridStatus {
     members: Vec<MemberInfo>,
+    without_data: Vec<MemberInfo>,
     partitions: Vec<PartitionInfo>,
     /// The user who paused movement, if it is paused.
     paused_by: Option<String>,
@@ -48,13 +49,13 @@ struct GridStatus {
 impl GridStatus {
     async fn of(client: &Client) -> Result<GridStatus> {
         // Fetch members first: a member that is leaving here is also leaving in the later partition list.
-        let (members, partitions) = (client.members().await?, client.partitions().await?);
+        let ((members, without_data), partitions) = (client.members_by_data().await?, client.partitions().await?);
         let pause = client.rebalance().await?.pause;
-        Ok(GridStatus { members, partitions, paused_by: pause.map(|pause| pause.by) })
+        Ok(GridStatus { members, without_data, partitions, paused_by: pause.map(|pause| pause.by) })
     }
 
     fn member(&self, node: NodeId) -> Option<&MemberInfo> {
-        self.members.iter().find(|member| member.id == node)
+        self.members.iter().chain(&self.without_data).find(|member| member.id == node)
     }
 
     /// Whether a leaving member's replicas cannot move without reducing the replica count. A removal proceeds without a

@@ -25,6 +25,7 @@ use telemetry::Telemetry;
 /// What the arguments, the variables and the file give together.
 pub(crate) struct Configuration {
     pub(crate) config: NodeConfig,
+    no_data: bool,
     log_limit: Option<u64>,
     listeners: Listeners,
     savepoint_dir: Option<String>,
@@ -60,7 +61,8 @@ pub(crate) fn configuration(start: &Start, variable: &dyn Fn(&str) -> Option<Str
     let log_limit = gather_log_limit(start.log_limit.clone(), &file, variable)?;
     let listeners = gather_listeners(start.listeners(), &file, variable)?;
     let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
-    Ok(Configuration { config, log_limit, listeners, savepoint_dir, settings, partitions })
+    let no_data = start.no_data || crate::config::gather_no_data(&file, variable)?;
+    Ok(Configuration { config, no_data, log_limit, listeners, savepoint_dir, settings, partitions })
 }
 
 /// Runs a peer.
@@ -88,7 +90,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
 async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &Telemetry) -> Result<()> {
-    let Configuration { config, log_limit, listeners, savepoint_dir, settings, partitions } = configuration;
+    let Configuration { config, no_data, log_limit, listeners, savepoint_dir, settings, partitions } = configuration;
     let allowed = allowlist::allowlist(&config, &settings, savepoint_dir.as_deref())?;
     allowed.install().map_err(allowlist::invalid("allow_files"))?;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
@@ -98,6 +100,9 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &T
     let mut builder = Grid::builder().config(config.clone()).name(&config.name).ports(ports);
     if let Some(count) = partitions {
         builder = builder.partitions(count);
+    }
+    if no_data {
+        builder = builder.no_data();
     }
     if let Some(url) = savepoint_dir {
         builder = builder.savepoint_dir(url);
@@ -130,7 +135,8 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &T
         Some(advertised) => format!("{}, reached at {advertised}", config.listen),
         None => grid.address().to_owned(),
     };
-    announce(&format!("{} listens on {address}{others}{http}, data in {}", config.name, config.data.display()));
+    let data = if no_data { "without data".to_owned() } else { format!("data in {}", config.data.display()) };
+    announce(&format!("{} listens on {address}{others}{http}, {data}", config.name));
     let mut stop = Signals::new()?;
     tokio::select! {
         biased;

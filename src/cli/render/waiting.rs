@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Waits until every member is there, fit and caught up, and no partition lacks a replica that a member could hold.
+/// Waits until every member with data is there, fit and caught up, and no partition lacks a replica that a member could hold.
 ///
 /// # Errors
 /// On timeout, `NotReady` with the unmet condition, or the last poll's error if no poll succeeded.
@@ -17,7 +17,7 @@ pub(crate) async fn until_whole(client: &Client, within: Duration) -> Result<()>
     let deadline = Instant::now() + within;
     loop {
         let poll = async {
-            let members = client.members().await?;
+            let members = client.members_by_data().await?.0;
             Ok(missing(&members, &client.partitions().await?))
         };
         let found: Result<Option<String>> = poll.await;

@@ -11,6 +11,7 @@ mod kill;
 mod manual;
 #[cfg(feature = "sql")]
 mod mysql_cdc;
+mod no_data;
 mod output;
 #[cfg(feature = "sql")]
 mod postgres_cdc;

@@ -264,3 +264,25 @@ async fn two_of_five_recover_from_all_surviving_replicas() {
     // Another peer could now die without data loss.
     assert_eq!(there(&client).await, KEYS);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_without_data_takes_no_part_in_a_recovery() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut peers =
+        process::peers(4, dir.path(), &["--partitions", "4", "--config", &config(dir.path(), LOST_AFTER_MS)]);
+    peers[3].options.push("--no-data".to_owned());
+    peers.iter_mut().for_each(Peer::start);
+    for peer in &peers {
+        peer.ready().await;
+    }
+    fill(&connect(&[&peers[0].address]).await).await;
+    has_everything(&mut peers[0]).await;
+    peers[1..3].iter_mut().for_each(Peer::kill);
+    let (is_done, said) = recover(&peers[3].address, &["--accept-data-loss"]);
+    assert!(!is_done && said.contains("a peer without data cannot recover"), "{said}");
+    recover_when_it_may(&peers[0].address).await;
+    assert!(!peers[3].ended().await.success() && peers[3].words().contains("start it again"), "{}", peers[3].words());
+    peers[3].start();
+    peers[3].ready().await;
+    assert_eq!(there(&connect(&[&peers[3].address]).await).await, KEYS);
+}

@@ -11,6 +11,7 @@ mod limits;
 #[allow(missing_docs, reason = "not part of the API")]
 mod listeners;
 mod log_limit;
+mod no_data;
 mod node;
 mod savepoint_dir;
 #[allow(missing_docs, reason = "not part of the API")]
@@ -28,6 +29,7 @@ pub use listeners::check_listeners;
 pub use listeners::gather_listeners;
 pub use log_limit::check_log_limit;
 pub use log_limit::gather_log_limit;
+pub use no_data::gather_no_data;
 pub use node::DEFAULT_PARTITIONS;
 pub use node::MAX_PARTITIONS;
 pub use node::{Backend, MAX_WEIGHT, NodeConfig};

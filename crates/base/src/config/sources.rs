@@ -41,7 +41,7 @@ pub struct Options {
     pub limits: Option<Limits>,
 }
 
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 19] = [
     "name",
     "listen",
     "advertise",
@@ -50,6 +50,7 @@ const NAMES: [&str; 18] = [
     "redis",
     "seeds",
     "data",
+    "no_data",
     "partitions",
     "replicas",
     "backend",
@@ -134,7 +135,7 @@ impl Options {
             memory_limit: text("memory_limit"),
             zone: text("zone"),
             weight: parse("weight", text("weight"))?,
-            insecure: text("insecure").map(|text| truth(&text)).transpose()?,
+            insecure: text("insecure").map(|text| truth("insecure", &text)).transpose()?,
             limits: None,
         })
     }
@@ -210,11 +211,11 @@ fn parse<T: FromStr>(name: &str, text: Option<String>) -> Result<Option<T>> {
     text.parse().map(Some).map_err(|_| wrong(name, &text))
 }
 
-fn truth(text: &str) -> Result<bool> {
+pub(super) fn truth(name: &str, text: &str) -> Result<bool> {
     match text {
         "1" | "true" | "yes" => Ok(true),
         "0" | "false" | "no" => Ok(false),
-        _ => Err(wrong("insecure", text)),
+        _ => Err(wrong(name, text)),
     }
 }
 

@@ -52,6 +52,10 @@ impl Positions {
         Some(slots.entry(peer.incarnation).or_default().clone())
     }
 
+    pub(super) fn forget(&self, node: NodeId) {
+        self.heard().remove(&node);
+    }
+
     /// The incarnations of `node` that announced a position, each with the highest.
     pub(super) fn of(&self, node: NodeId) -> Vec<(Incarnation, u64)> {
         let heard = self.heard();

@@ -202,6 +202,13 @@ impl PeerTransport {
         slots.links.remove(&node);
     }
 
+    /// Disconnects from a node that will never return, and forgets its log positions too.
+    #[doc(hidden)]
+    pub fn forget(&self, node: NodeId) {
+        self.disconnect(node);
+        self.context.positions.forget(node);
+    }
+
     /// The usual round trip to a node; zero until it has been called, and while it is unreachable.
     pub fn round_trip(&self, node: NodeId) -> Duration {
         self.slots().links.get(&node).map_or(Duration::ZERO, |link| link.usual_round_trip())

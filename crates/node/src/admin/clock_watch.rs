@@ -52,9 +52,7 @@ impl ClockWatch {
         loop {
             let sample = if own.is_outvoted() { usize::MAX } else { SAMPLE };
             let mut clocks = self.status.clocks(&mut turn, sample).await;
-            if sample == SAMPLE
-                && needs_all(self.status.directory.view().members.len(), &self.offsets(&clocks), self.offset_ms())
-            {
+            if sample == SAMPLE && needs_all(self.status.clock_count(), &self.offsets(&clocks), self.offset_ms()) {
                 clocks = self.status.clocks(&mut turn, usize::MAX).await;
             }
             own.compare(&clocks, self.members());
@@ -86,7 +84,8 @@ impl ClockWatch {
     fn members(&self) -> usize {
         let (view, me) = (self.status.directory.view(), self.status.directory.greeting());
         let is_current = view.member(me.node).is_some_and(|row| row.incarnation == me.incarnation);
-        if view.members.len() == 1 && !is_current { 0 } else { view.members.len() }
+        let count = self.status.clock_count();
+        if count == 1 && !is_current { 0 } else { count }
     }
 }
 

@@ -105,6 +105,7 @@ fn readings(node: &Node) -> Vec<Reading> {
     vec![
         ("ready", "1 when the peer is ready to serve", u64::from(node.ready().is_ok()), false),
         ("members", "Members listed in the cluster metadata", view.members.len() as u64, false),
+        ("members_without_data", "Those of them that hold no data", view.members_without_data().count() as u64, false),
         ("links_relayed", "Peers that are reached only through a relay", relayed, false),
         ("moves_under_way", "Partitions whose replicas are being replaced", moving, false),
         ("moves_begun", "Moves started by this peer as the meta group's leader", movement.begun.load(Relaxed), true),

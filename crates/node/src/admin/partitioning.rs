@@ -32,6 +32,7 @@ pub(super) fn without_progress(view: &MetaView, directory: &Directory) -> Partit
     (state.count, state.wanted) = (view.partitions(), view.partitions());
     state.reason = "the grid was created with this count".to_owned();
     state.automatic = view.has_automatic_count();
+    state.members_without_data = view.members_without_data().collect();
     let Some(table) = view.partition_table() else { return state };
     let ids = |ranges: &[Range]| ranges.iter().map(|range| range.id.0).collect();
     let shown = |change: &Change| {

@@ -91,20 +91,29 @@ impl Status {
 
     /// The status of all live members. Members that do not respond are omitted.
     pub(crate) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
-        self.gather_from(self.some_others(&mut 0, usize::MAX)).await
+        let view = self.directory.view();
+        self.gather_from(view.members.keys().copied().filter(|node| self.is_live_other(*node)).collect()).await
     }
 
-    /// Up to `most` of the other live members. With the same `turn`, later calls go on to the next ones.
+    fn is_live_other(&self, node: NodeId) -> bool {
+        node != self.directory.me() && self.directory.is_alive(node)
+    }
+
+    /// The clocks that count here: this peer's and those of the members with data. The others come and go.
+    pub(crate) fn clock_count(&self) -> usize {
+        self.directory.view().data_members().count() + usize::from(self.directory.is_without_data())
+    }
+
+    /// Up to `most` of the other live members with data. With the same `turn`, later calls go on to the next ones.
     fn some_others(&self, turn: &mut usize, most: usize) -> Vec<NodeId> {
         let (me, view) = (self.directory.me(), self.directory.view());
-        let is_other = |node: &NodeId| *node != me && self.directory.is_alive(*node);
-        let mut others = Vec::from_iter(view.members.keys().copied().filter(is_other));
+        let mut others = Vec::from_iter(view.data_members().map(|row| row.node).filter(|it| self.is_live_other(*it)));
         if others.len() > most {
             // Each peer begins elsewhere, so that they do not all ask the same one.
             let first = (others.partition_point(|node| *node < me) + *turn) % others.len();
             others.rotate_left(first);
             others.truncate(most);
-            *turn = (*turn + most) % (view.members.len() - 1);
+            *turn = (*turn + most) % (self.clock_count().max(2) - 1);
         }
         others
     }
@@ -136,7 +145,7 @@ impl Status {
             Some(ClockReading { at: self.hosting.clock.moment_of(wall_ms, sent), wall_ms, agreed_ms: report.agreed_ms })
         });
         let (mut asked, mut clocks, own) = (FuturesUnordered::from_iter(asked), Vec::new(), &self.hosting.clock);
-        let majority = self.directory.view().members.len().max(asked.len() + 1) / 2 + 1;
+        let majority = self.clock_count().max(asked.len() + 1) / 2 + 1;
         while let Some(answer) = asked.next().await {
             clocks.extend(answer);
             // Partitions are waiting, and a silent member cannot change the result.

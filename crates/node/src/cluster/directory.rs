@@ -57,6 +57,8 @@ pub struct Directory {
     lagging: AtomicUsize,
     /// Whether this node is transferring its leaderships and shutting down.
     stopping: AtomicBool,
+    /// Set before the node starts, if it is to hold no data.
+    without_data: AtomicBool,
     /// Whether the local meta group replica has started or failed to start.
     tried_meta: AtomicBool,
     /// Notified when a task would like to write a format that the active version does not allow yet.
@@ -85,6 +87,7 @@ impl Directory {
             lost_quorum: RwLock::default(),
             lagging: AtomicUsize::new(usize::MAX),
             stopping: AtomicBool::new(false),
+            without_data: AtomicBool::new(false),
             tried_meta: AtomicBool::new(false),
             version_wanted: Notify::new(),
         })
@@ -166,7 +169,7 @@ impl Directory {
     /// Why this node should not take on more leaderships, if there is a reason: it is unfit, is shutting down, or has
     /// not caught up since its start.
     pub fn reason_not_to_lead(&self) -> Option<String> {
-        if self.stopping.load(Relaxed) {
+        if self.is_stopping() {
             return Some("this peer is stopping".to_owned());
         }
         if self.history(History::is_rebuilding) {
@@ -182,6 +185,18 @@ impl Directory {
     /// Marks this node as shutting down, so that it accepts no more leaderships.
     pub fn set_stopping(&self) {
         self.stopping.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Relaxed)
+    }
+
+    pub(crate) fn set_without_data(&self, is_without: bool) {
+        self.without_data.store(is_without, Relaxed);
+    }
+
+    pub(crate) fn is_without_data(&self) -> bool {
+        self.without_data.load(Relaxed)
     }
 
     /// Records how many local replicas still have to catch up after the start.

@@ -107,6 +107,11 @@ impl IdentityFile {
         IdentityFile { disk, path: dir.join(FILE) }
     }
 
+    /// Whether a peer has started in the directory. Blocks.
+    pub(crate) fn exists(&self) -> bool {
+        self.disk.read(&self.path).is_ok()
+    }
+
     /// Loads the identity, or creates one, and increments its incarnation. The result is durable on return. Blocks.
     ///
     /// # Errors

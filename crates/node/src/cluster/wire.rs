@@ -20,6 +20,8 @@ pub mod kind {
     pub const RECORD: u8 = 34;
     /// A node's request to become a member.
     pub const JOIN: u8 = 35;
+    /// The same for a node without data. Releases that would let it vote do not know this kind.
+    pub const JOIN_WITHOUT_DATA: u8 = 77;
     /// Requests the status of a node and its replicas.
     pub const STATUS: u8 = 36;
     /// Requests a peer's health report for `doctor`.

@@ -132,7 +132,7 @@ impl ControllerState {
             true => !has_data(view, **node),
             false => !roster.iter().any(|(known, ..)| known == *node),
         };
-        self.joined.extend(view.members.keys().filter(is_new).map(|node| (*node, now)));
+        self.joined.extend(view.data_members().map(|row| &row.node).filter(is_new).map(|node| (*node, now)));
     }
 }
 
@@ -237,6 +237,11 @@ impl Movement {
         let view = self.directory.view();
         let (liveness, settled) = self.observe(&view, status);
         let voters: BTreeSet<NodeId> = status.voters.values().copied().collect();
+        let stopped = meta::no_data::remove_stopped(&view, &liveness)?;
+        if !stopped.is_empty() {
+            tracing::info!(count = stopped.len(), "removing members without data that have stopped");
+            return self.meta_store.write(stopped).await;
+        }
         let removed = meta::removed(&view, &voters)?;
         if !removed.is_empty() {
             let keys: Vec<&str> = removed.iter().map(|change| change.key.as_str()).collect();
@@ -319,12 +324,8 @@ impl Movement {
             .filter(|placed| placed.row.is_moving() && placed.row.learners.iter().any(is_blocked))
             .map(|placed| placed.row.group)
             .collect();
-        let roster: Roster = view
-            .members
-            .values()
-            .map(|member| &member.row)
-            .map(|row| (row.node, row.weight, row.zone.clone(), row.intent))
-            .collect();
+        let roster: Roster =
+            view.data_members().map(|row| (row.node, row.weight, row.zone.clone(), row.intent)).collect();
         memory.record_joins(view, now);
         let is_unreachable = |node: &NodeId| !gone.contains(node) && has_data(view, *node);
         let missed = memory.unreachable_since.iter().filter(|(node, _)| is_unreachable(node)).map(|(_, since)| *since);
@@ -334,7 +335,8 @@ impl Movement {
         };
         let joined = memory.joined.iter().filter(|(node, _)| takes(node)).map(|(node, at)| (*node, *at));
         let heir = heir(joined, &missed.collect::<Vec<_>>());
-        let since = memory.stability.observe(roster, &gone, now);
+        let gone_with_data = view.data_members().map(|row| row.node).filter(|node| gone.contains(node)).collect();
+        let since = memory.stability.observe(roster, &gone_with_data, now);
         let others = alive.iter().copied().filter(|node| *node != self.directory.me()).collect();
         let settled = since >= self.config.settle && have_responded(status, &others, since);
         (Liveness { alive, gone, heir, full, stuck }, settled)

@@ -44,6 +44,7 @@ use keystead_storage::disk::DirLock;
 use keystead_storage::log::{Recovery, SharedLog};
 use keystead_transactions::Links;
 use keystead_transactions::snapshots::Snapshots;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -53,6 +54,8 @@ pub struct NodeParts {
     pub settings: NodeSettings,
     /// Unless this is set, the default partition count yields to that of the other bootstrap peers.
     pub partitions_given: bool,
+    /// Whether the peer serves clients without holding partitions.
+    pub no_data: bool,
     pub ports: Ports,
     /// Runs the tasks of `registry`.
     pub tasks: Arc<dyn TaskRunner>,
@@ -65,17 +68,22 @@ pub struct NodeParts {
 type Assembled = (Arc<Node>, Box<dyn Listener>);
 
 /// Opens the data directory and the listener, and builds a node that does not serve yet.
-pub(super) fn assemble(parts: NodeParts) -> BoxFuture<'static, Result<Assembled>> {
+pub(super) fn assemble(mut parts: NodeParts) -> BoxFuture<'static, Result<Assembled>> {
     // Boxed rather than `async`, so that it is compiled once in this crate and not again in every caller.
     Box::pin(async move {
+        let data = parts.settings.data.clone();
+        let lock = prepare_dir(&parts.ports, &data).await?;
+        if parts.no_data {
+            super::no_data::prepare(&parts.ports, &mut parts.settings).await?;
+        }
         let NodeParts { settings, ports, .. } = &parts;
-        let lock = prepare_dir(ports, &settings.data).await?;
         let Stores { identity_file, identity, spool, backend, log, recovery } = open_stores(ports, settings).await?;
         let directory = Directory::new(&settings.name, identity);
+        directory.set_without_data(parts.no_data);
         let (listener, address) = listen(settings, ports, &directory).await?;
         let hosting = hosting(&parts, &directory, log, backend, spool);
         let core = Core::new(parts, hosting, identity_file, address);
-        let access = core.access()?;
+        let access = core.access(data)?;
         Ok((core.into_node(access, recovery, lock), listener))
     })
 }
@@ -192,8 +200,9 @@ impl Core {
         })
     }
 
-    fn access(&self) -> Result<Arc<Access>> {
-        let NodeParts { settings, ports, .. } = &self.parts;
+    /// `data` is the directory of the audit log.
+    fn access(&self, data: PathBuf) -> Result<Arc<Access>> {
+        let ports = &self.parts.ports;
         let access = Access::new(access::Parts {
             metadata: Arc::new(UserMetadata {
                 store: self.meta_store.clone(),
@@ -203,7 +212,7 @@ impl Core {
             clock: ports.clock.clone(),
             threads: ports.threads.clone(),
             node: self.directory.me(),
-            data: settings.data.clone(),
+            data,
             requires_tls: ports.network.acceptor().requires_tls(),
         });
         access.map(Arc::new)

@@ -5,6 +5,7 @@ pub(crate) mod catching_up;
 pub(crate) mod grid_service;
 pub(crate) mod housekeeping;
 pub(crate) mod log_space;
+mod no_data;
 pub(crate) mod node;
 pub(crate) mod opening;
 pub(crate) mod peer_calls;

@@ -29,7 +29,7 @@ use crate::watch::Watching;
 use crate::watch::replicated_maps::ReplicatedMaps;
 use futures::future::BoxFuture;
 use keystead_base::clock;
-use keystead_base::error::{Error, Result};
+use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_net::Listener;
 use keystead_net::grpc::{self, Routes};
@@ -125,7 +125,8 @@ impl Node {
         routes: impl FnOnce(Arc<Node>) -> Result<Routes>,
     ) -> Result<Arc<Self>> {
         let (kinds, savepoints) = (Kinds::new(), SavepointSettings::default());
-        let parts = NodeParts { settings, partitions_given: false, ports, tasks, registry, kinds, savepoints };
+        let parts =
+            NodeParts { settings, partitions_given: false, no_data: false, ports, tasks, registry, kinds, savepoints };
         Node::start_from(parts, routes).await
     }
 
@@ -216,7 +217,15 @@ impl Node {
         }
     }
 
-    pub(crate) fn fail(&self, error: Error) {
+    pub(crate) fn fail(&self, mut error: Error) {
+        if error.code == Code::MemberRemoved && self.directory.is_without_data() {
+            // It has asked for that.
+            if self.directory.is_stopping() {
+                return;
+            }
+            error = Error::new(error.code, "this peer was removed from the grid, or was unreachable for too long")
+                .remedy("start it again; a peer without data joins as a new member");
+        }
         tracing::error!(%error, "the peer is stopping after a fatal error");
         self.ended.send_if_modified(|ended| {
             let first = ended.is_none();
@@ -243,6 +252,7 @@ impl Node {
         }
         self.stop.cancel();
         futures::future::join(self.drain.ended(), self.router.settled(IN_FLIGHT_TIMEOUT)).await;
+        self.leave_if_without_data().await;
         self.stop().await;
         self.ended.send_if_modified(|ended| ended.is_none().then(|| *ended = Some(Ended::Stopped)).is_some());
     }

@@ -32,7 +32,7 @@ pub(crate) async fn prepare_dir(ports: &Ports, data: &Path) -> Result<Box<dyn Di
 }
 
 /// Converts an I/O error on the data directory into an error with a remedy.
-fn unusable(error: &io::Error) -> Error {
+pub(super) fn unusable(error: &io::Error) -> Error {
     use io::ErrorKind as Kind;
     match error.kind() {
         Kind::WouldBlock => Error::new(

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, Incarnation};
+use keystead_meta::pipelines::{TABLES_VERSION, activate};
 use keystead_meta::{self as meta, BootstrapRecord, MemberRow};
 use keystead_net::peer::{IncomingFrame, PeerHandler, PeerIdentity, RELAY};
 use keystead_raft::{answer_questions, network};
@@ -77,7 +78,9 @@ impl PeerHandler for PeerCalls {
 
 impl PeerCalls {
     async fn answer(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
-        if from.grid.is_none() && ![kind::HELLO, kind::RECORD, kind::JOIN].contains(&frame.kind) {
+        if from.grid.is_none()
+            && ![kind::HELLO, kind::RECORD, kind::JOIN, kind::JOIN_WITHOUT_DATA].contains(&frame.kind)
+        {
             return Err(Error::new(Code::ForeignGrid, "a peer without a grid may only bootstrap or join one"));
         }
         if frame.kind <= network::kind::LAST {
@@ -118,12 +121,20 @@ impl PeerCalls {
     async fn answer_for_node(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
         match frame.kind {
             RELAY => Ok(Bytes::new()),
+            // Otherwise peers that list it as a seed could choose it as a founder.
+            kind::HELLO
+                if self.bootstrap.directory.is_without_data() && self.bootstrap.directory.record().is_none() =>
+            {
+                Err(Error::new(Code::NotReady, "it holds no data and cannot create a grid; list other peers as seeds"))
+            }
             kind::HELLO => wire::encode(&self.bootstrap.hello()),
             kind::RECORD => {
                 self.bootstrap.acknowledge(BootstrapRecord::decode(&frame.payload)?).await?;
                 Ok(Bytes::new())
             }
-            kind::JOIN => wire::encode(&self.admit(wire::decode(&frame.payload)?).await?),
+            kind::JOIN | kind::JOIN_WITHOUT_DATA => {
+                wire::encode(&self.admit(wire::decode(&frame.payload)?, frame.kind == kind::JOIN).await?)
+            }
             kind::FORWARD | kind::FORWARD_READ => {
                 let TracedForward { request, hops, traceparent } = wire::decode(&frame.payload)?;
                 let span = keystead_telemetry::spans::forwarded("forwarded", traceparent.as_deref());
@@ -182,9 +193,13 @@ impl PeerCalls {
     }
 
     /// Admits a node: writes its member row and waits for the id of its meta group replica.
-    async fn admit(&self, join: Join) -> Result<Welcome> {
+    async fn admit(&self, join: Join, holds_data: bool) -> Result<Welcome> {
         let directory = self.meta_store.directory();
         let record = directory.record().ok_or_else(|| Error::new(Code::NotReady, "this peer has no grid yet"))?;
+        if !holds_data {
+            // This version keeps out the releases that would make it a voter.
+            self.meta_store.change(|view| Ok(((), activate(view, TABLES_VERSION)?))).await?;
+        }
         let hello = join.hello;
         let node = hello.node;
         let row = MemberRow {
@@ -197,7 +212,7 @@ impl PeerCalls {
             since: self.router.time().ms(),
             intent: Default::default(),
             tasks: Vec::new(),
-            extra: Default::default(),
+            extra: if holds_data { Default::default() } else { meta::no_data::mark() },
         };
         self.access.before_announcement(self.meta_store.change(|view| Ok(((), meta::joined(view, &row)?)))).await?;
         if let Some(lost) = join.lost {

@@ -97,6 +97,8 @@ impl Node {
         self.keep(clock::spawn(async move { status.follow_leaders().await }));
         let guarded = self.clone();
         self.keep(clock::spawn(async move { guarded.fail(guarded.guard_against_rollback().await) }));
+        let forgetting = self.clone();
+        self.keep(clock::spawn(async move { forgetting.forget_former_members().await }));
         let checked = self.clone();
         self.keep(clock::spawn(async move {
             let error = seeds.check_membership().await;

@@ -2,10 +2,12 @@
 
 use crate::report::{PartitionChange, Partitioning};
 use grid_proto::keystead::v1;
+use keystead_base::types::NodeId;
 
 /// Converts the state of the partition count to protobuf.
 pub fn partitioning_to_wire(state: Partitioning) -> v1::PartitioningReply {
-    let Partitioning { count, wanted, automatic, reason, left, obstacle, failure, changes } = state;
+    let Partitioning { count, wanted, automatic, reason, left, obstacle, failure, changes, members_without_data } =
+        state;
     let change = |PartitionChange { parents, children, bytes_copied, bytes }| v1::PartitionChange {
         parents,
         children,
@@ -13,12 +15,23 @@ pub fn partitioning_to_wire(state: Partitioning) -> v1::PartitioningReply {
         bytes,
     };
     let changes = changes.into_iter().map(change).collect();
-    v1::PartitioningReply { count, wanted, automatic, reason, left, obstacle, failure, changes }
+    let members_without_data = members_without_data.into_iter().map(|node| node.0).collect();
+    v1::PartitioningReply { count, wanted, automatic, reason, left, obstacle, failure, changes, members_without_data }
 }
 
 /// Converts the state of the partition count from protobuf.
 pub fn partitioning_from_wire(reply: v1::PartitioningReply) -> Partitioning {
-    let v1::PartitioningReply { count, wanted, automatic, reason, left, obstacle, failure, changes } = reply;
+    let v1::PartitioningReply {
+        count,
+        wanted,
+        automatic,
+        reason,
+        left,
+        obstacle,
+        failure,
+        changes,
+        members_without_data,
+    } = reply;
     let change = |v1::PartitionChange { parents, children, bytes_copied, bytes }| PartitionChange {
         parents,
         children,
@@ -26,5 +39,6 @@ pub fn partitioning_from_wire(reply: v1::PartitioningReply) -> Partitioning {
         bytes,
     };
     let changes = changes.into_iter().map(change).collect();
-    Partitioning { count, wanted, automatic, reason, left, obstacle, failure, changes }
+    let members_without_data = members_without_data.into_iter().map(NodeId).collect();
+    Partitioning { count, wanted, automatic, reason, left, obstacle, failure, changes, members_without_data }
 }

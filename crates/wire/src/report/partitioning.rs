@@ -1,5 +1,6 @@
 //! The number of a grid's partitions, and the splits and merges that change it.
 
+use keystead_base::types::NodeId;
 use serde::Serialize;
 use std::fmt;
 
@@ -23,6 +24,9 @@ pub struct Partitioning {
     pub failure: Option<String>,
     /// The splits and merges in progress.
     pub changes: Vec<PartitionChange>,
+    /// The members that take no partitions, because they were started with `--no-data`.
+    #[serde(skip)]
+    pub members_without_data: Vec<NodeId>,
 }
 
 /// A split or a merge.

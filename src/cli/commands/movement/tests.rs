@@ -41,7 +41,7 @@ fn status(count: u64, leaves: MemberState, first: ReplicaState) -> GridStatus {
     let state = |id| if id == 2 { leaves } else { MemberState::Alive };
     let nodes: Vec<u64> = (1..=count.min(3)).collect();
     let members = (1..=count).map(|id| member(id, state(id), 1)).collect();
-    GridStatus { members, partitions: vec![partition(0, &nodes, first)], paused_by: None }
+    GridStatus { members, without_data: Vec::new(), partitions: vec![partition(0, &nodes, first)], paused_by: None }
 }
 
 #[test]

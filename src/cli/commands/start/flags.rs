@@ -8,6 +8,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 pub(crate) struct Start {
     #[command(flatten)]
     pub(crate) peer: StartArgs,
+    /// Serve clients and queries without holding partitions; every start joins as a new member
+    #[arg(long, conflicts_with = "weight")]
+    pub(crate) no_data: bool,
     /// Disk space for the log, at least 128MiB [default: 2GiB]
     #[arg(long, value_name = "SIZE")]
     pub(crate) log_limit: Option<String>,

@@ -188,6 +188,7 @@ impl Doctor {
                 address: self.directory.address_of(*node).unwrap_or_else(|| member.row.address.clone()),
                 alive: self.directory.is_alive(*node),
                 intent: member.row.intent,
+                is_without_data: !member.row.holds_data(),
                 replicas: view.held_by(*node).filter(|(group, _)| *group != GroupId::META).count() as u32,
                 report,
                 report_error,

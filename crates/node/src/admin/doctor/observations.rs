@@ -122,12 +122,21 @@ pub struct PeerObservations {
     pub alive: bool,
     /// Whether it is active, draining or being removed.
     pub intent: MemberIntent,
+    /// Whether it was started with `--no-data`.
+    pub is_without_data: bool,
     /// Number of partition replicas assigned to it.
     pub replicas: u32,
     /// Its report, if it responded.
     pub report: Option<PeerReport>,
     /// The reason why there is no report.
     pub report_error: String,
+}
+
+impl PeerObservations {
+    /// Whether replicas may be moved to it.
+    pub fn takes_replicas(&self) -> bool {
+        self.intent == MemberIntent::Active && !self.is_without_data
+    }
 }
 
 /// The placement of a partition.

@@ -184,7 +184,7 @@ impl Bootstrap {
         // A peer that loses power during the call never responds; the probes detect that, so another peer is tried
         // soon.
         let call = LongCall {
-            kind: kind::JOIN,
+            kind: if self.directory.is_without_data() { kind::JOIN_WITHOUT_DATA } else { kind::JOIN },
             payload,
             deadline: JOIN_TIMEOUT,
             sign: (kind::HELLO, Bytes::new()),

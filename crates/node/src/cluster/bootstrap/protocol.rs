@@ -133,6 +133,9 @@ impl Bootstrap {
         if !grids.is_empty() {
             return self.join(grids.into_values().collect()).await;
         }
+        if self.directory.is_without_data() {
+            return Err(waiting("no seed has a grid, and a peer without data cannot create one"));
+        }
         let founders = plan::choose_founders(&self.hello(), &seeds?)?;
         self.progress().founders.clone_from(&founders);
         let Some(proposer) = founders.first().filter(|proposer| proposer.node != me) else {
@@ -205,6 +208,10 @@ impl Bootstrap {
             match self.request_join(&seed.address, None).await {
                 Ok(welcome) => return self.persist_join(welcome).await,
                 Err(error) if is_permanent(&error) => return Err(error),
+                Err(error) if error.code == Code::ProtocolMismatch && self.directory.is_without_data() => {
+                    let what = format!("{} cannot admit a peer without data ({})", seed.address, error.what);
+                    refusal = waiting(what).remedy("upgrade and start all members");
+                }
                 Err(error) => refusal = waiting(format!("{} could not admit this peer ({})", seed.address, error.what)),
             }
         }

@@ -37,6 +37,10 @@ impl Absence {
         seen.unwrap_or(self.begun).elapsed()
     }
 
+    pub(crate) fn forget(&self, node: NodeId) {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+    }
+
     /// Polls periodically. Runs until the future is dropped.
     pub(crate) async fn watch(&self) {
         let mut tick = clock::interval(POLL_INTERVAL);

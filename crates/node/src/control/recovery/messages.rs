@@ -21,6 +21,9 @@ pub(crate) struct ReplicaInventory {
     /// Whether it knows that the grid has users.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_users: bool,
+    /// Whether it was started with `--no-data`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_without_data: bool,
 }
 
 /// A request that the receiver keeps its meta group replica stopped.

@@ -42,7 +42,8 @@ impl Recover {
         let missing = held.any(|(group, _)| self.hosting.get(group).is_none() && !(waits && group == GroupId::META));
         let starts = missing || !waits && !self.directory.has_tried_meta();
         let has_users = self.access.has_sign_of_users();
-        Ok(ReplicaInventory { highest: known.max().unwrap_or(0), starts, remains, fenced, has_users })
+        let is_without_data = self.directory.is_without_data();
+        Ok(ReplicaInventory { highest: known.max().unwrap_or(0), starts, remains, fenced, has_users, is_without_data })
     }
 
     /// Collects the inventories of all live peers. All must respond, because any of them may hold data that appears to
@@ -85,7 +86,15 @@ impl Recover {
 
     /// Determines what is lost and what a forced recovery would do.
     pub(super) async fn survey_grid(&self) -> Result<Survey> {
-        let inventories = self.collect_inventories().await?;
+        if self.directory.is_without_data() {
+            let error = Error::new(Code::InvalidRequest, "a peer without data cannot recover a grid");
+            return Err(error.remedy("run the command against a peer with data"));
+        }
+        let mut inventories = self.collect_inventories().await?;
+        let responding: BTreeSet<NodeId> = inventories.keys().copied().collect();
+        let highest = inventories.values().map(|inventory| inventory.highest).max().unwrap_or(0);
+        // What they hold is erased at their next start, so nothing may continue from it or be placed there.
+        inventories.retain(|_, inventory| !inventory.is_without_data);
         let view = self.directory.view();
         let remains: Vec<SurvivingReplica> =
             inventories.values().flat_map(|inventory| inventory.remains.clone()).collect();
@@ -104,7 +113,7 @@ impl Recover {
         let meta = lost.iter().position(|loss| loss.group == GroupId::META).map(|at| lost.remove(at));
         let meta = meta.filter(|_| !recovering);
         let survivors: BTreeSet<NodeId> = inventories.keys().copied().collect();
-        let members = self.lost_members(meta.as_ref(), &lost, &survivors);
+        let members = self.lost_members(meta.as_ref(), &lost, &responding);
         let report = RecoveryReport {
             meta_lost: meta.is_some(),
             meta_best: meta.as_ref().and_then(|loss| loss.best.as_ref()).map(|best| self.directory.name_of(best.node)),
@@ -113,7 +122,6 @@ impl Recover {
             waits_for: self.waits_for(&inventories, &members),
             members,
         };
-        let highest = inventories.values().map(|inventory| inventory.highest).max().unwrap_or(0);
         Ok(Survey { survivors, highest, meta, partitions: lost, report })
     }
 

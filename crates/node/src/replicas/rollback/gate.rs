@@ -83,6 +83,11 @@ impl Gate {
         Ok(())
     }
 
+    pub(crate) fn forget(&self, node: NodeId) {
+        self.confirmed.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.asking.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+    }
+
     /// Raises the alarm if the directory lacks one of these.
     ///
     /// # Errors

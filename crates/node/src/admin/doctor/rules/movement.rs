@@ -45,10 +45,8 @@ pub(super) fn meta_group(observations: &GridObservations) -> Vec<Finding> {
             "its voters are running but elect no leader: check that they can reach each other, and check their logs";
         return vec![Finding::new(Severity::Critical, "meta_group", what, remedy).shown_by(shown)];
     }
-    let members = observations
-        .peers
-        .iter()
-        .filter(|peer| peer.intent == MemberIntent::Active && observations.is_reachable(peer.node));
+    let members =
+        observations.peers.iter().filter(|peer| peer.takes_replicas() && observations.is_reachable(peer.node));
     // With fewer members, more voters are not possible.
     if members.count() < ENOUGH_MEMBERS || spare_voters(reachable, voters.len()) > 0 {
         return Vec::new();
@@ -125,7 +123,7 @@ fn cannot_leave(observations: &GridObservations, peer: &PeerObservations, held: 
     }
     let copies = observations.partitions.iter().filter(|partition| partition.nodes.contains(&peer.node));
     let copies = copies.map(|partition| partition.nodes.len()).max()?;
-    let takers = observations.peers.iter().filter(|other| other.intent == MemberIntent::Active).count();
+    let takers = observations.peers.iter().filter(|other| other.takes_replicas()).count();
     (peer.intent == MemberIntent::Draining && takers < copies).then(|| {
         let what = format!("{} is being drained, but no peer is left to take its {held}", peer.name);
         Finding::new(Severity::Warning, "leaving", what, "start another peer, or undo the drain")

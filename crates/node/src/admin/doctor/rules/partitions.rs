@@ -3,7 +3,6 @@
 use super::{counted, duration, listed};
 use crate::admin::doctor::observations::{GridObservations, Lag, PartitionObservations, PeerObservations};
 use keystead_base::types::NodeId;
-use keystead_meta::MemberIntent;
 use keystead_wire::report::{Finding, Severity};
 use std::collections::BTreeMap;
 
@@ -119,7 +118,7 @@ pub(super) fn too_few_replicas(observations: &GridObservations) -> Vec<Finding> 
     if count == 0 {
         return Vec::new();
     }
-    let active = observations.peers.iter().filter(|peer| peer.intent == MemberIntent::Active).count();
+    let active = observations.peers.iter().filter(|peer| peer.takes_replicas()).count();
     let wanted = observations.replicas;
     let what = format!(
         "{} of {} have {fewest} of {wanted} replicas",

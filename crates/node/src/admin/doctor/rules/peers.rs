@@ -29,6 +29,10 @@ pub(super) fn unreachable(observations: &GridObservations) -> Vec<Finding> {
         if let Some(ms) = since {
             what += &format!(" (for {})", duration(ms));
         }
+        if peer.is_without_data {
+            let fate = format!("it holds no data, and is removed after {}", duration(observations.replace_after_ms));
+            return Finding::new(Severity::Note, "away", what, "start it again if it is needed").shown_by(fate);
+        }
         let count_without_quorum = observations.count_without_quorum(peer.node);
         if count_without_quorum > 0 {
             let fate = format!(
@@ -37,9 +41,10 @@ pub(super) fn unreachable(observations: &GridObservations) -> Vec<Finding> {
             return Finding::new(Severity::Warning, "away", what, "restart it: those partitions need it")
                 .shown_by(fate);
         }
-        let takers = observations.peers.iter().filter(|other| {
-            other.node != peer.node && other.intent == MemberIntent::Active && observations.is_reachable(other.node)
-        });
+        let takers = observations
+            .peers
+            .iter()
+            .filter(|other| other.node != peer.node && other.takes_replicas() && observations.is_reachable(other.node));
         let fate = match (peer.replicas, since) {
             (0, _) => "it no longer holds any replicas".to_owned(),
             _ if takers.count() < observations.replicas => {

@@ -3,7 +3,6 @@
 use super::{LISTED, bytes, counted};
 use crate::admin::doctor::observations::GridObservations;
 use keystead_base::config::MAX_PARTITIONS;
-use keystead_meta::MemberIntent;
 use keystead_meta::partitions::MAX_FACTOR;
 use keystead_wire::report::{Finding, Severity};
 use std::collections::BTreeSet;
@@ -43,7 +42,7 @@ pub fn changing(observations: &GridObservations) -> Vec<Finding> {
 /// Too few partitions to spread over the peers, or partitions that have grown too large.
 pub fn outgrown(observations: &GridObservations) -> Vec<Finding> {
     let partitions = observations.partitions.len();
-    let peers = observations.peers.iter().filter(|peer| peer.intent == MemberIntent::Active).count();
+    let peers = observations.peers.iter().filter(|peer| peer.takes_replicas()).count();
     if partitions == 0 || peers == 0 || !observations.partitioning.is_settled() {
         return Vec::new();
     }

@@ -30,6 +30,8 @@ class Cluster:
 
     def __init__(self) -> None:
         self._token = secrets.token_hex(16)
+        # Keeps its state apart from that of earlier tests.
+        self._id = secrets.token_hex(4)
         self._servers: list[subprocess.Popen[bytes]] = []
         self._ca = WORK / "apiserver/apiserver.crt"
         self._closing = threading.Event()
@@ -50,7 +52,7 @@ class Cluster:
         key, tokens, config = WORK / "accounts.key", WORK / "tokens.csv", WORK / "kubeconfig"
         run("openssl", "genrsa", "-out", key, "2048")
         tokens.write_text(f"{self._token},admin,admin,system:masters\n")
-        self._serve("etcd", f"--data-dir={WORK}/etcd")
+        self._serve("etcd", f"--data-dir={WORK}/etcd-{self._id}")
         self._serve(
             "kube-apiserver",
             "--etcd-servers=http://127.0.0.1:2379",
@@ -86,6 +88,9 @@ class Cluster:
         reply: Json = json.load(connection.getresponse())
         connection.close()
         return reply
+
+    def volume(self, name: str) -> Path:
+        return volume(f"{self._id}-{name}")
 
     def _watch(self) -> None:
         seen = set()
@@ -151,7 +156,7 @@ class Pod:
 
     def _volume(self, spec: Json) -> Path:
         if "persistentVolumeClaim" in spec:
-            return volume(spec["persistentVolumeClaim"]["claimName"])
+            return self._cluster.volume(spec["persistentVolumeClaim"]["claimName"])
         path = volume(f"{self._pod['metadata']['uid']}-{spec['name']}")
         for source in spec["projected"]["sources"] if "projected" in spec else [spec]:
             for name, contents in self._files(source).items():

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import threading
 import unittest
@@ -10,11 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from cluster import CORE, NAMESPACE, Cluster
-from hosts import BINARY, DEPLOY, TIMEOUT, Host, run, start_network, until, volume
+from hosts import BINARY, DEPLOY, TIMEOUT, Host, run, start_network, until
 
 CHART = DEPLOY / "helm/keystead"
 REQUIRED = {"image.repository": "keystead", "tls.secretName": "keystead-tls", "admin.secretName": "keystead-admin"}
 SERVICE = f"keystead.{NAMESPACE}.svc"
+NO_DATA = "keystead-no-data"
+NO_DATA_SERVICE = f"{NO_DATA}.{NAMESPACE}.svc"
 DOMAIN = f"keystead-peers.{NAMESPACE}.svc.cluster.local"
 PASSWORD = 'a password with $ and " in it'
 APP = """
@@ -52,15 +55,34 @@ class Values(unittest.TestCase):
             with self.assertRaisesRegex(AssertionError, f"(?s)Error: .*{named}"):
                 run("helm", "template", CHART, *settings(REQUIRED), *options)
 
+    def test_wrong_values_of_peers_without_data_are_named(self) -> None:
+        for key, value, named in [
+            ("replicas", "-1", "noData/replicas"),
+            ("autoscaling.minReplicas", "11", "minReplicas exceeds"),
+            ("resources.requests.cpu", "null", "needs noData.resources.requests.cpu"),
+        ]:
+            values = {**REQUIRED, "noData.autoscaling.enabled": "true", f"noData.{key}": value}
+            with self.assertRaisesRegex(AssertionError, f"(?s)Error: .*{named}"):
+                run("helm", "template", CHART, *settings(values))
+
+    def test_long_releases_get_short_and_distinct_names(self) -> None:
+        options = settings({**REQUIRED, "noData.replicas": "1"})
+        rendered = "".join(run("helm", "template", f"keystead-{'x' * 42}{end}", CHART, *options) for end in "ab")
+        names = re.findall(r"^kind: StatefulSet\nmetadata:\n  name: (.+)", rendered, re.MULTILINE)
+        self.assertEqual(len(set(names)), 4)
+        # The controller adds 11 characters in a label, which may have 63.
+        self.assertLessEqual(max(map(len, names)), 52)
+
 
 class Grid(unittest.TestCase):
     def setUp(self) -> None:
         start_network()
         self.cluster = Cluster()
         self.addCleanup(self.cluster.close)
-        certs = volume("certs")
+        certs = self.cluster.volume("certs")
         run(BINARY, "cert", "ca", "--dir", certs)
-        run(BINARY, "cert", "peer", "tls", "--dir", certs, "--host", f"*.{DOMAIN}", "--host", SERVICE)
+        hosts = [f"--host={host}" for host in (f"*.{DOMAIN}", SERVICE, NO_DATA_SERVICE)]
+        run(BINARY, "cert", "peer", "tls", "--dir", certs, *hosts)
         files = [f"--from-file={certs / name}" for name in ("ca.crt", "tls.crt", "tls.key")]
         run("kubectl", "create", "secret", "generic", "keystead-tls", *files)
         run("kubectl", "create", "secret", "generic", "keystead-admin", f"--from-literal=password={PASSWORD}")
@@ -78,16 +100,17 @@ class Grid(unittest.TestCase):
         self.assertEqual({member["state"] for member in listed}, {"alive"})
         return {member["name"]: member["id"] for member in listed}
 
-    def settle(self, replicas: int) -> None:
+    def settle(self, replicas: int, group: str = "keystead") -> None:
         def is_settled() -> bool:
-            found = self.cluster.api("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/keystead")
+            found = self.cluster.api("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{group}")
             status = found["status"]
             counts = {status.get(key, 0) for key in ("replicas", "readyReplicas", "updatedReplicas")}
             return bool(status.get("observedGeneration") == found["metadata"]["generation"]) and counts == {replicas}
 
         until(f"{replicas} ready and updated pods", is_settled)
         if replicas:
-            until("the Service", lambda: self.client.attempt("getent", "hosts", SERVICE).returncode == 0)
+            service = f"{group}.{NAMESPACE}.svc"
+            until("the Service", lambda: self.client.attempt("getent", "hosts", service).returncode == 0)
 
     def upgrade(self, replicas: int, *options: str) -> None:
         run("helm", "upgrade", "keystead", CHART, "--reuse-values", f"--set=replicas={replicas}", *options)
@@ -111,6 +134,9 @@ class Grid(unittest.TestCase):
             finally:
                 done.set()
             counter.result()
+
+    def worker_versions(self) -> list[int | None]:
+        return [worker["version"] for worker in json.loads(self.keystead("app", "list", "--json"))["workers"]]
 
     def drained(self) -> set[str]:
         return {name for name, pod in self.cluster.pods.items() if "holds nothing" in pod.host.log.read_text()}
@@ -187,11 +213,7 @@ class Grid(unittest.TestCase):
         self.upgrade(3, *(f"--set-json={key}={json.dumps(value)}" for key, value in values.items()))
         first = self.cluster.pods["keystead-0"]
         first.host.run("keystead", "deploy", "/app/three.py")
-
-        def versions() -> list[int | None]:
-            return [worker["version"] for worker in json.loads(self.keystead("app", "list", "--json"))["workers"]]
-
-        until("three workers on each peer", lambda: versions() == [1] * 9)
+        until("three workers on each peer", lambda: self.worker_versions() == [1] * 9)
         for task, answer in (("one", "keystead-"), ("two", "keystead-"), ("three", "deployed")):
             self.assertIn(answer, self.keystead("task", task, "--key", "k"))
         self.assertEqual(first.sidecars["worker-two"].run("ls", "/etc/keystead/tls"), "ca.crt")
@@ -206,3 +228,74 @@ class Grid(unittest.TestCase):
         self.assertEqual(evict("keystead-2"), 429, "the disruption budget allows only one")
         until("a new pod", lambda: self.cluster.pods["keystead-1"] is not evicted)
         self.settle(3)
+
+    def test_peers_without_data_come_and_go_and_no_partition_moves(self) -> None:
+        run("kubectl", "create", "configmap", "apps", f"--from-literal=one.py={APP.format(name='one')}")
+        values = {
+            "partitions": 6,
+            "workerPython": "python3",
+            "extraVolumes": [{"name": "apps", "configMap": {"name": "apps"}}],
+            "extraVolumeMounts": [{"name": "apps", "mountPath": "/app", "readOnly": True}],
+        }
+        options = [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
+        run("helm", "install", "keystead", CHART, *settings(REQUIRED), *options, f"--timeout={TIMEOUT}s")
+        self.settle(3)
+        token = self.keystead("token", "create", "admin", KEYSTEAD_USER="admin", KEYSTEAD_PASSWORD=PASSWORD)
+        self.client.env["KEYSTEAD_TOKEN"] = token
+        founders = self.members()
+        self.assertEqual(len(founders), 3)
+        pods = {name: self.cluster.pods[name] for name in founders}
+        pods["keystead-0"].host.run("keystead", "deploy", "/app/one.py")
+        self.keystead("sql", "-e", "CREATE TABLE t (n INT PRIMARY KEY)")
+        placed = self.placement()
+        group = [f"{NO_DATA}-{at}" for at in range(2)]
+
+        with self.counting():
+            self.upgrade(3, "--set=noData.replicas=2")
+            self.settle(2, NO_DATA)
+            self.await_members_without_data(group)
+            for owner in ("statefulset", "poddisruptionbudget", "service"):
+                self.assertEqual(self.selected(f"{owner}/keystead"), set(founders), owner)
+            self.assertEqual(self.selected(f"service/{NO_DATA}"), set(group))
+            for rows, host in enumerate([NO_DATA_SERVICE, *(f"{name}.{DOMAIN}" for name in group)], 1):
+                script = f"INSERT INTO t VALUES ({rows}); SELECT COUNT(*) FROM t"
+                answer = self.keystead("sql", "--format", "csv", "-e", script, KEYSTEAD_ENDPOINT=f"{host}:7401")
+                self.assertEqual(answer.splitlines()[-1], str(rows))
+                curl = ["curl", "--fail", "--cacert", "/ca.crt", "--oauth2-bearer", token]
+                self.assertIn("keystead-2", self.client.run(*curl, f"https://{host}:7481/v1/members"))
+            until("a worker on each peer", lambda: self.worker_versions() == [1] * 5)
+            self.assertEqual(self.placement(), placed)
+
+            # No autoscaler runs here, so this does what it would.
+            self.upgrade(3, "--set=noData.autoscaling.enabled=true")
+            target = run("kubectl", "get", f"hpa/{NO_DATA}", "--output=jsonpath={.spec.scaleTargetRef.name}")
+            run("kubectl", "scale", f"statefulset/{target}", "--replicas=1")
+            self.upgrade(3)
+            self.settle(1, NO_DATA)
+            self.await_members_without_data(group[:1])
+
+            self.upgrade(3, "--set=noData.replicas=0,noData.autoscaling.enabled=false")
+            self.await_members_without_data([])
+        self.assertEqual((self.members(), self.placement()), (founders, placed))
+        self.assertEqual({name: self.cluster.pods[name] for name in founders}, pods, "no other pod may be replaced")
+        self.assertEqual([self.cluster.pods[name].restarts for name in (*founders, *group)], [0] * 5)
+
+    def placement(self) -> dict[int, set[tuple[str, str]]]:
+        """Each partition's replicas. One that moves gets a new id."""
+        return {
+            partition["id"]: {(replica["name"], str(replica["replica"])) for replica in partition["replicas"]}
+            for partition in json.loads(self.keystead("partitions", "--json"))
+        }
+
+    def await_members_without_data(self, names: list[str]) -> None:
+        def listed() -> list[tuple[str, str]]:
+            members = json.loads(self.keystead("members", "--json"))
+            return sorted((member["name"], member["state"]) for member in members if member.get("no_data"))
+
+        until(f"the members without data to be {names}", lambda: listed() == [(name, "alive") for name in names])
+
+    def selected(self, owner: str) -> set[str]:
+        """The names of the pods that an object's selector matches."""
+        selector = json.loads(run("kubectl", "get", owner, "--output=json"))["spec"]["selector"]
+        labels = ",".join(f"{key}={value}" for key, value in selector.get("matchLabels", selector).items())
+        return set(run("kubectl", "get", "pods", "-l", labels, "--output=jsonpath={.items[*].metadata.name}").split())

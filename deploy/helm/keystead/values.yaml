@@ -34,6 +34,26 @@ resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
 
+# Peers that serve clients and batch queries but hold no partition. They have their own Service, and share every setting
+# that is not listed here with the other peers.
+noData:
+  replicas: 0
+  # The RAM for state, of which copies of replicated maps may take a quarter.
+  memoryLimit: 256MiB
+  # Allow twice `memoryLimit` plus 64 MiB, and 256 MiB for batch queries.
+  resources:
+    requests: {cpu: "1", memory: 1Gi}
+    limits: {memory: 1Gi}
+  # By default they prefer different nodes.
+  affinity: {}
+  # Replaces `noData.replicas`. It needs the cluster's metrics server.
+  autoscaling:
+    enabled: false
+    minReplicas: 1
+    maxReplicas: 10
+    # The mean use to aim for, as a share of the requested CPU.
+    cpuPercent: 70
+
 # Serve Redis clients on port 6379, and Postgres clients on port 5432.
 redis: false
 postgres: false

@@ -13,6 +13,29 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: peer
 {{- end }}
 
+{{/* As short as keystead.name. The hash keeps apart releases whose long names begin alike. */}}
+{{- define "keystead.noDataName" -}}
+{{- $name := include "keystead.name" . -}}
+{{- if gt (len $name) 44 -}}
+{{- $name = printf "%s-%s" ($name | trunc 35 | trimSuffix "-") ($name | sha256sum | trunc 8) -}}
+{{- end -}}
+{{ $name }}-no-data
+{{- end }}
+
+{{/* Another component, so that the StatefulSet, Service and disruption budget of the peers with data ignore them. */}}
+{{- define "keystead.noDataLabels" -}}
+{{ include "keystead.labels" . }}
+app.kubernetes.io/component: no-data
+{{- end }}
+
+{{/*
+Not empty if there are peers without data. They stop with the grid. `--reuse-values` can leave `noData` undefined, which
+the parentheses allow.
+*/}}
+{{- define "keystead.hasNoData" -}}
+{{- if and .Values.replicas (or (.Values.noData).replicas ((.Values.noData).autoscaling).enabled) }}true{{ end -}}
+{{- end }}
+
 {{/* The domain of the headless Service, in which each pod has a name. */}}
 {{- define "keystead.domain" -}}
 {{ include "keystead.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
@@ -37,6 +60,13 @@ postgres: 5432
 {{- if .Values.redis }}
 redis: 6379
 {{- end }}
+{{- end }}
+
+{{- define "keystead.servicePorts" -}}
+ports:
+  {{- range $protocol, $port := include "keystead.ports" . | fromYaml }}
+  - {name: {{ $protocol }}, port: {{ $port }}}
+  {{- end }}
 {{- end }}
 
 {{/* What the peers and the Job share. */}}

@@ -8,7 +8,12 @@ spec:
   clusterIP: None
   # Peers must find each other to become ready, and stay reachable while they drain.
   publishNotReadyAddresses: true
+  {{- if include "keystead.hasNoData" . }}
+  # Both groups, because a new label for them would restart the peers. The Job's pod matches too, but gets no name.
+  selector: {{- include "keystead.labels" . | nindent 4 }}
+  {{- else }}
   selector: {{- include "keystead.peerLabels" . | nindent 4 }}
+  {{- end }}
   ports:
     - {name: grpc, port: 7401}
 ---
@@ -20,7 +25,4 @@ metadata:
   labels: {{- include "keystead.labels" . | nindent 4 }}
 spec:
   selector: {{- include "keystead.peerLabels" . | nindent 4 }}
-  ports:
-    {{- range $protocol, $port := include "keystead.ports" . | fromYaml }}
-    - {name: {{ $protocol }}, port: {{ $port }}}
-    {{- end }}
+  {{- include "keystead.servicePorts" . | nindent 2 }}

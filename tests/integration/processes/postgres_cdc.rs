@@ -238,7 +238,8 @@ fn a_postgres_slot_stays_if_a_partition_cannot_say_that_it_has_loaded_the_savepo
     let Some(postgres) = Postgres::start() else { return };
     postgres.run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
     let dir = tempfile::tempdir().unwrap();
-    let mut peers = peers(3, dir.path(), &["--partitions", "3", "--replicas", "1"]);
+    // So many that each peer has some.
+    let mut peers = peers(3, dir.path(), &["--partitions", "12", "--replicas", "1"]);
     start(&mut peers);
     let client = Client(vec![peers[2].address.clone()]);
     client.sql(&postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED"));

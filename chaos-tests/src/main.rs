@@ -124,6 +124,7 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         "late-proposals" => Ok(scenario::late_proposals),
         "local-reads" => Ok(scenario::local_reads),
         "moves" => Ok(scenario::moves),
+        "on-disk" => Ok(scenario::on_disk),
         "pipelines" => Ok(scenario::pipelines),
         "repartition" => Ok(scenario::repartition),
         "transactions" => Ok(scenario::transactions),
@@ -132,7 +133,7 @@ fn named(scenario: &str) -> anyhow::Result<Scenario> {
         other => match scenario::findings().into_iter().find(|finding| finding.name == other) {
             Some(finding) => Ok(finding.run),
             None => bail!(
-                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, crowd, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, pipelines, repartition, transactions, views, rotten-log, slow-joins, and findings"
+                "there is no scenario {other:?}; there are: grid, harsh, harsh-moving, elastic, apart, catch-up, crowd, damaged-log, gossip, idle, log, lying-disks, late-proposals, local-reads, moves, on-disk, pipelines, repartition, transactions, views, rotten-log, slow-joins, and findings"
             ),
         },
     }

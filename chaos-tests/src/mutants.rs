@@ -133,6 +133,9 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::CampaignEarly, scenario: "promise-of-a-candidate", checks: &["finding"], quick: false },
     Mutant { bug: Bug::OwnPromise, scenario: "short-promise", checks: &["finding"], quick: false },
     Mutant { bug: Bug::TrustOwnClock, scenario: "clock-jumps", checks: &["finding"], quick: false },
+    Mutant { bug: Bug::DropTombstoneEarly, scenario: "on-disk", checks: LOST, quick: false },
+    Mutant { bug: Bug::StaleCachedRow, scenario: "on-disk", checks: LOST, quick: false },
+    Mutant { bug: Bug::FilterMissesRow, scenario: "on-disk", checks: LOST, quick: false },
 ];
 
 /// Plants a bug in this process.

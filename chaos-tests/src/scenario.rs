@@ -11,6 +11,6 @@ pub use findings::{Finding, NOT_BUILT, findings};
 pub use gossip::gossip;
 pub use grid::{
     apart, catch_up, damaged_log, elastic, grid, grid_on_lying_disks, harsh, harsh_moving, idle, late_proposals,
-    local_reads, moves, pipelines, repartition, slow_joins, transactions, views,
+    local_reads, moves, on_disk, pipelines, repartition, slow_joins, transactions, views,
 };
 pub use log::{log, rotten_log};

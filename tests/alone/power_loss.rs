@@ -1,7 +1,7 @@
 //! Checks that acknowledged writes survive a power loss with every real backend.
 //!
 //! A peer runs in a child process on a loop-mounted ext4 image. It is killed at an arbitrary moment or at a failpoint
-//! inside a checkpoint, a split or a merge. A copy of the image then holds only the data that reached the device, and the
+//! inside a checkpoint, a compaction, a split or a merge. A copy of the image then holds only the data that reached the device, and the
 //! next run starts from that copy. Needs root; run with
 //! `cargo test --features fjall,failpoints --test alone -- --ignored power_loss`.
 
@@ -27,6 +27,8 @@ const KEYS: u64 = 1200;
 /// Large enough for sled to use blobs; all values together exceed the memory limit.
 const VALUE_BYTES: usize = 20_000;
 const MEMORY_LIMIT: u64 = 16 << 20;
+/// Under this limit, partitions move to disk at once.
+const ON_DISK_LIMIT: u64 = 32 << 20;
 /// Number of runs that are killed at an arbitrary moment.
 const ARBITRARY_CUTS: usize = 5;
 /// Timeout of the child process, so that the test cannot hang.
@@ -83,7 +85,9 @@ async fn live(task: &str) {
         ..NodeConfig::default()
     };
     // Checkpoint often and purge the log immediately, so that the backend has the only copy.
-    let eager = |settings: &mut NodeSettings| {
+    let is_on_disk = limit == ON_DISK_LIMIT.to_string();
+    let eager = move |settings: &mut NodeSettings| {
+        settings.memory.evict_above = is_on_disk.then_some(0);
         settings.housekeeping.checkpoint_bytes = 256 << 10;
         settings.housekeeping.replay_bytes = 0;
         settings.housekeeping.keep_entries = 0;
@@ -249,7 +253,12 @@ fn survives(backend: &str, limit: Option<u64>, points: &[&'static str]) {
     let mut cuts = vec![Cut::AfterWrites(KEYS)];
     cuts.extend((0..ARBITRARY_CUTS).map(|_| Cut::AfterWrites(random.random_range(50..KEYS / 2))));
     if cfg!(feature = "failpoints") {
-        cuts.extend(["checkpoint-after-rows", "segment-after-remove"].iter().chain(points).map(|point| Cut::At(point)));
+        let checkpoint = if limit == Some(ON_DISK_LIMIT) { "tree-before-rename" } else { "checkpoint-after-rows" };
+        cuts.extend([checkpoint, "segment-after-remove"].iter().chain(points).map(|point| Cut::At(point)));
+        if limit == Some(ON_DISK_LIMIT) {
+            // The children of a split or merge begin in RAM.
+            cuts.extend([Cut::InChange("tree-before-first-flush", 4), Cut::InChange("tree-before-first-flush", 2)]);
+        }
         // A split of the two partitions, and their merge.
         cuts.extend(STEPS_OF_A_CHANGE.iter().flat_map(|step| [4, 2].map(|count| Cut::InChange(step, count))));
     }
@@ -269,6 +278,12 @@ fn sled_under_a_memory_limit() {
     let points =
         ["run-before-rename", "run-before-sync-dir", "run-after-merge", "sled-before-meta", "sled-before-flush"];
     survives("sled", Some(MEMORY_LIMIT), &points);
+}
+
+#[test]
+#[ignore = "mounts a loop device"]
+fn partitions_on_disk() {
+    survives("sled", Some(ON_DISK_LIMIT), &["tree-before-sync-dir", "tree-after-merge"]);
 }
 
 #[test]

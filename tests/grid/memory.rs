@@ -10,6 +10,7 @@ use keystead::error::Code;
 use keystead::node::Ports;
 use keystead::partition::MemoryLimit;
 use keystead::types::{Eviction, KeyCodec, MapOptions, MapSpec, Op, ReadLevel, ReplyBody, Value, ValueCodec};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 const MAP: &str = "large";
@@ -125,6 +126,73 @@ async fn three_peers_keep_within_their_limits_and_the_survivors_have_everything(
         assert!(metric(peer, "rows_cold") > 0);
         assert!(metric(peer, "memory_used_bytes") < LIMIT, "{}", metric(peer, "memory_used_bytes"));
     }
+    for peer in peers {
+        peer.shutdown().await;
+    }
+}
+
+/// Their keys alone would take more than the limit.
+const SMALL_ENTRIES: u32 = 20_000;
+
+fn small(number: u32) -> Value {
+    Value::bytes(number.to_le_bytes().repeat(5))
+}
+
+async fn has_small_entries(client: &Client) {
+    for first in (0..SMALL_ENTRIES).step_by(500) {
+        let found = client.get_many(MAP, &Vec::from_iter((first..first + 500).map(key))).await.expect("read");
+        for (number, found) in (first..).zip(found) {
+            assert_eq!(found.map(|stored| stored.value), (number != 7).then(|| small(number)), "{}", key(number));
+        }
+    }
+    assert_eq!(client.size(MAP).await.expect("sized").entries, u64::from(SMALL_ENTRIES) - 1);
+}
+
+async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = std::time::Instant::now() + TIMEOUT;
+    while !holds() {
+        assert!(std::time::Instant::now() < deadline, "timed out: {what}");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_beyond_the_limit_move_to_disk_and_damaged_files_are_rebuilt_from_other_peers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let seeds = addresses(&free_ports(3));
+    let peers = futures::future::join_all((0..3).map(|at| start(&seeds, at, dir.path()))).await;
+    for peer in &peers {
+        peer.wait_ready(TIMEOUT).await.expect("serves");
+    }
+    let client = peers[0].client().await.expect("connects");
+    client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await.expect("created");
+    for first in (0..SMALL_ENTRIES).step_by(500) {
+        let entries = Vec::from_iter((first..first + 500).map(|number| (key(number), small(number))));
+        client.put_many(MAP, entries).await.expect("acknowledged");
+    }
+    assert!(client.delete(MAP, key(7)).await.expect("deleted").existed);
+    until("moved", || peers.iter().all(|peer| metric(peer, "on_disk_replicas") == 4)).await;
+    assert!(peers.iter().all(|peer| metric(peer, "memory_used_bytes") < LIMIT));
+
+    let runs = || {
+        let files = std::fs::read_dir(dir.path().join("n0/trees")).expect("listed").flatten().map(|it| it.path());
+        Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "run")))
+    };
+    // A merge may remove a file meanwhile.
+    let damage = |path| std::fs::File::options().write(true).open(path)?.write_all_at(&[0xAB; 64], 16);
+    assert!(runs().into_iter().flat_map(damage).count() > 0);
+    // Every replica looks up the rows that these replace, so followers find the damage too.
+    for first in (500..SMALL_ENTRIES).step_by(500) {
+        let entries = Vec::from_iter((first..first + 500).map(|number| (key(number), small(number))));
+        client.put_many(MAP, entries).await.expect("acknowledged");
+    }
+    has_small_entries(&client).await;
+    until("rebuilt", || {
+        let rows = |peer| metric(peer, "rows") >= u64::from(SMALL_ENTRIES) - 1;
+        peers.iter().all(rows) && metric(&peers[0], "snapshot_bytes_received_total") > 0
+    })
+    .await;
+    has_small_entries(&client).await;
     for peer in peers {
         peer.shutdown().await;
     }

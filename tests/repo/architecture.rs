@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["runtime"],
     &["partition", "client"],
     &["raft", "wire"],
+    &["lsm"],
     &["storage", "net", "meta"],
     &["transactions", "repartition"],
     &["base"],

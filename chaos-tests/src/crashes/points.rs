@@ -133,6 +133,7 @@ mod tests {
     #[test]
     fn the_plan_leaves_no_point_out() {
         let planned: Vec<&str> = PLAN.iter().map(|planned| planned.point).chain(FULL.iter().copied()).collect();
-        assert_eq!(planned, POINTS);
+        // No peer of this suite has partitions on disk. `tests/alone/power_loss.rs` stops at those points.
+        assert_eq!(planned, Vec::from_iter(POINTS.iter().copied().filter(|point| !point.starts_with("tree-"))));
     }
 }

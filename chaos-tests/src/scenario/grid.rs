@@ -243,6 +243,15 @@ pub fn transactions(seed: u64) -> Vec<Violation> {
     transactions::run(seed)
 }
 
+/// One of the other scenarios, with so little room for keys that every partition moves to disk.
+pub fn on_disk(seed: u64) -> Vec<Violation> {
+    let scenarios = [harsh, pipelines, catch_up, repartition, transactions, views, elastic];
+    shape::ON_DISK.set(true);
+    let violations = scenarios[seed as usize % scenarios.len()](seed);
+    shape::ON_DISK.set(false);
+    violations
+}
+
 fn run(seed: u64, kind: Kind) -> Vec<Violation> {
     let shape = kind.shape(seed);
     crate::event!("grid", "{shape:?}");

@@ -120,11 +120,17 @@ pub enum Bug {
     OwnPromise,
     /// A leader takes the time from its own clock alone.
     TrustOwnClock,
+    /// A merge drops tombstones although an older run has their rows.
+    DropTombstoneEarly,
+    /// A flush leaves the earlier values of its rows in the cache.
+    StaleCachedRow,
+    /// A run's filter lacks one of its keys.
+    FilterMissesRow,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 56] = [
+    pub const ALL: [Bug; 59] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -181,6 +187,9 @@ impl Bug {
         Bug::CampaignEarly,
         Bug::OwnPromise,
         Bug::TrustOwnClock,
+        Bug::DropTombstoneEarly,
+        Bug::StaleCachedRow,
+        Bug::FilterMissesRow,
     ];
 
     /// Its name on the command line.
@@ -242,6 +251,9 @@ impl Bug {
             Bug::CampaignEarly => "campaign-early",
             Bug::OwnPromise => "own-promise",
             Bug::TrustOwnClock => "trust-own-clock",
+            Bug::DropTombstoneEarly => "drop-tombstone-early",
+            Bug::StaleCachedRow => "stale-cached-row",
+            Bug::FilterMissesRow => "filter-misses-row",
         }
     }
 

@@ -34,7 +34,7 @@ impl ReplicaState {
     fn is_wanted(&self) -> bool {
         let memory = &self.memory;
         let is_short = memory.excess() > 0 || memory.wants_checkpoints() || memory.is_stalled();
-        is_short || memory.ease.is_urgent() || self.ending.load(Relaxed)
+        is_short || self.has_too_many_runs.load(Relaxed) || memory.ease.is_urgent() || self.ending.load(Relaxed)
     }
 }
 

@@ -43,7 +43,7 @@ pub trait Machine: Send + Sync + 'static {
     /// with the applied index.
     ///
     /// # Errors
-    /// Only when the entry cannot be decoded; the group then stops.
+    /// Only when the entry cannot be decoded, or the state cannot be read; the group then stops.
     fn apply(&self, log_id: LogId, entry: Committed<'_>) -> Result<Outcome>;
 
     /// Whether to stall before the next entry, because the state grows faster than it can be checkpointed.
@@ -53,6 +53,14 @@ pub trait Machine: Send + Sync + 'static {
 
     /// Waits a bounded time for memory to be freed.
     async fn wait(&self) {}
+
+    /// Whether [`Machine::prepare`] is to be called before each payload is applied.
+    fn must_prepare(&self) -> bool {
+        false
+    }
+
+    /// Reads from the disk what applying this entry will need, so that `apply` does not block.
+    async fn prepare(&self, _log_id: LogId, _payload: &Bytes) {}
 
     /// Whether a local consumer is watching changes; the leader then sends commit notifications sooner.
     fn is_followed(&self) -> bool {
@@ -144,6 +152,11 @@ impl RaftStateMachine<TypeConfig> for MachineAdapter {
             let (entry, responder) = next?;
             if self.gate.if_open(|| self.machine.must_wait()) == Some(true) {
                 self.machine.wait().await;
+            }
+            if let EntryPayload::Normal(payload) = &entry.payload
+                && self.machine.must_prepare()
+            {
+                self.machine.prepare(entry.log_id, &payload.0).await;
             }
             // The rest is skipped and not refused, because openraft would log an error for an ordinary stop.
             let Some(outcome) = self.gate.if_open(|| self.apply_entry(&entry)) else {

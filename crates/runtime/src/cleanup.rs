@@ -44,13 +44,17 @@ async fn delete(
         for slot in own.map_or(slots.numbers(), |own| own..=own) {
             for table in [Table::State, Table::Timer, Table::Outbox, Table::Progress] {
                 let (prefix, mut after) = (prefix(slot, table, *id), None);
-                // Only keys are read, so values on disk stay there.
-                while let Some((row, _)) = port.rows.lengths(&prefix, after.as_deref(), 1).pop() {
-                    commit.writes.delete(&row);
-                    after = Some(row);
-                    if commit.writes.count() as usize >= BATCH_ROWS || commit.writes.as_bytes().len() >= BATCH_BYTES {
-                        port.commit(std::mem::take(&mut commit)).await?;
+                loop {
+                    let found = port.rows.lengths(&prefix, after.as_deref(), BATCH_ROWS);
+                    for (row, _) in &found {
+                        commit.writes.delete(row);
+                        let (count, bytes) = (commit.writes.count() as usize, commit.writes.as_bytes().len());
+                        if count >= BATCH_ROWS || bytes >= BATCH_BYTES {
+                            port.commit(std::mem::take(&mut commit)).await?;
+                        }
                     }
+                    let Some((last, _)) = found.get(BATCH_ROWS - 1) else { break };
+                    after = Some(last.clone());
                 }
             }
             tokio::task::coop::consume_budget().await;

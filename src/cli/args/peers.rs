@@ -88,7 +88,7 @@ pub struct StartArgs {
     /// Storage backend: sled, memory or fjall (if compiled in) [default: sled]
     #[arg(long, value_parser = backend)]
     pub backend: Option<crate::config::Backend>,
-    /// RAM limit for the state, such as 256MiB; beyond it, sled serves values from disk and the memory backend refuses
+    /// RAM limit for the state, such as 256MiB; beyond it, rows are served from disk, but the memory backend refuses
     /// writes [default: no limit]
     #[arg(long, value_name = "SIZE")]
     pub memory_limit: Option<String>,

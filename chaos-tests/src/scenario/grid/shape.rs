@@ -3,12 +3,18 @@
 use crate::dice::Dice;
 use crate::simulation::Simulation;
 use keystead::partition::MemoryLimit;
+use std::cell::Cell;
 
 const PORT: u16 = 7401;
 /// Copies of a partition where there are enough peers.
 pub(super) const COPIES: usize = 3;
 /// When faults begin in a run that bootstraps undisturbed.
 pub(super) const CALM_MS: u64 = 2500;
+
+thread_local! {
+    /// Set while the scenario `on-disk` runs another one.
+    pub(super) static ON_DISK: Cell<bool> = const { Cell::new(false) };
+}
 
 /// A peer that dies and never comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +41,7 @@ pub(super) struct Shape {
     /// Whether state is kept by the model of sled.
     pub(super) sled: bool,
     /// The RAM that a peer's state may take; where there is a limit, values leave RAM as soon as
-    /// they may.
+    /// they may, and partitions may move to disk.
     pub(super) memory: MemoryLimit,
     /// States up to this size stay in files beside the database. Such peers alternate between starting with and without
     /// a memory limit.
@@ -129,6 +135,10 @@ impl Shape {
             park_after_ms: Dice::new(seed, "parking").between(100, 1500),
             naps: false,
         };
+        if ON_DISK.get() {
+            let evict_above = Some(Dice::new(seed, "on disk").between(0, 256));
+            (shape.sled, shape.memory) = (true, MemoryLimit { bytes: Some(4 << 20), evict_above });
+        }
         shape.draw_movement(seed);
         shape.draw_parts(seed);
         shape.draw_load(seed);

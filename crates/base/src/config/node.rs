@@ -58,8 +58,8 @@ pub struct NodeConfig {
     pub replicas: u32,
     /// Where rows are kept besides RAM. Default sled.
     pub backend: Backend,
-    /// Bytes of RAM that the state of this node's partitions may take; `None`: no limit. With sled,
-    /// values beyond it are served from disk; keys always stay in RAM.
+    /// Bytes of RAM that the state of this node's partitions may take; `None`: no limit. With sled or fjall,
+    /// values beyond it are served from disk, and so are whole partitions once their keys take a quarter of it.
     pub memory_limit: Option<u64>,
     /// The node's zone (rack, room or region).
     pub zone: Option<String>,

@@ -61,6 +61,11 @@ pub const POINTS: &[&str] = &[
     "sled-before-flush",
     "sled-before-publish",
     "sled-before-drop",
+    // A partition on disk: its move there, and the commits of flushes and merges.
+    "tree-before-first-flush",
+    "tree-before-rename",
+    "tree-before-sync-dir",
+    "tree-after-merge",
     // Staging a received snapshot, and moving its rows into the database.
     "landing-after-file",
     "landed-after-rows",
@@ -125,7 +130,7 @@ mod tests {
     fn each_point_stands_in_the_sources_and_no_other_does() {
         let mut found = BTreeMap::new();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for dir in ["node", "partition", "raft", "storage"] {
+        for dir in ["lsm", "node", "partition", "raft", "storage"] {
             count(&root.join(dir).join("src"), &mut found);
         }
         let missing: Vec<_> = POINTS.iter().filter(|point| !found.contains_key(**point)).collect();

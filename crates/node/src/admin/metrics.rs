@@ -85,6 +85,10 @@ fn readings(node: &Node) -> Vec<Reading> {
     let bytes: usize = partitions().map(|(_, hosted)| hosted.state.size().1).sum();
     let cold: usize = partitions().map(|(_, hosted)| hosted.state.cold_rows()).sum();
     let memory = &node.hosting.parts.memory;
+    let runs = Vec::from_iter(partitions().filter_map(|(_, hosted)| hosted.state.runs()));
+    let trees = |counter: fn(&keystead_lsm::Stats) -> &AtomicU64| {
+        memory.store().map_or(0, |store| counter(&store.stats).load(Relaxed))
+    };
     let view = node.directory.view();
     let wanted = view.grid.as_ref().map_or(0, |grid| grid.row.replicas);
     let node_is_alive = |id| node.directory.is_alive(id);
@@ -185,6 +189,17 @@ fn readings(node: &Node) -> Vec<Reading> {
         ("rows", "Rows in this peer's replicas", rows as u64, false),
         ("row_bytes", "Bytes of the rows in this peer's replicas", bytes as u64, false),
         ("rows_cold", "Rows whose values are only on disk", cold as u64, false),
+        ("on_disk_replicas", "Partition replicas on this peer whose keys are on disk", runs.len() as u64, false),
+        ("on_disk_files", "Sorted files of those replicas", runs.iter().map(|it| it.0 as u64).sum(), false),
+        ("on_disk_bytes", "Bytes in those files", runs.iter().map(|it| it.1).sum(), false),
+        (
+            "on_disk_flushed_bytes",
+            "Bytes written to them for new rows and changes",
+            trees(|it| &it.flushed_bytes),
+            true,
+        ),
+        ("on_disk_merged_bytes", "Bytes written to them by merges", trees(|it| &it.merged_bytes), true),
+        ("on_disk_blocks_read", "Blocks that reads did not find in the cache", trees(|it| &it.blocks_read), true),
         ("memory_limit_bytes", "RAM limit for the state in bytes; 0 if unlimited", memory.limit().unwrap_or(0), false),
         ("memory_used_bytes", "Bytes of RAM used by the state, including overhead", memory.used(), false),
         ("memory_changed_bytes", "Bytes of RAM used by rows that are not checkpointed yet", memory.dirty(), false),

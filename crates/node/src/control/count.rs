@@ -50,7 +50,9 @@ impl Chooser {
 
     /// The automatic count for this many peers and the present data and load.
     pub(crate) async fn propose(&mut self, status: &Status, view: &MetaView, peers: u32) -> Option<Proposal> {
-        let (reports, memory_limit) = (status.gather().await, status.hosting.parts.memory.limit());
+        let (reports, memory) = (status.gather().await, &status.hosting.parts.memory);
+        // Partitions on disk need not fit in memory, and more of them would only make their flushes smaller.
+        let memory_limit = memory.limit().filter(|_| !memory.replicas().iter().any(|state| state.is_on_disk()));
         let cores = || std::thread::available_parallelism().map_or(0, |cores| cores.get() as u32);
         self.propose_for(reports, view, Demand { peers, memory_limit, ..Demand::default() }, cores)
     }

@@ -77,11 +77,13 @@ pub(super) fn assemble(mut parts: NodeParts) -> BoxFuture<'static, Result<Assemb
             super::no_data::prepare(&parts.ports, &mut parts.settings).await?;
         }
         let NodeParts { settings, ports, .. } = &parts;
-        let Stores { identity_file, identity, spool, backend, log, recovery } = open_stores(ports, settings).await?;
+        let Stores { identity_file, identity, spool, backend, trees, log, recovery } =
+            open_stores(ports, settings).await?;
         let directory = Directory::new(&settings.name, identity);
         directory.set_without_data(parts.no_data);
         let (listener, address) = listen(settings, ports, &directory).await?;
         let hosting = hosting(&parts, &directory, log, backend, spool);
+        hosting.parts.memory.keep_store(trees);
         let core = Core::new(parts, hosting, identity_file, address);
         let access = core.access(data)?;
         Ok((core.into_node(access, recovery, lock), listener))

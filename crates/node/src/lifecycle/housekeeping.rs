@@ -133,10 +133,10 @@ impl Housekeeper {
             let mut due_groups = Vec::new();
             for (group, hosted) in all {
                 let pinned = needs.pinned.contains(&(group, hosted.group.replica()));
-                if hosted.group.is_parked() && !changed && !pinned && !hosted.group.has_stopped() {
+                if hosted.group.is_parked() && !changed && !pinned && !hosted.has_stopped() {
                     continue;
                 }
-                if unfit.is_none() && hosted.group.has_stopped() {
+                if unfit.is_none() && hosted.has_stopped() {
                     tracing::warn!(%group, "restarting a replica that had stopped");
                     if let Err(error) = self.hosting.restart(group).await {
                         tracing::error!(%group, %error, "could not restart a replica");

@@ -152,7 +152,9 @@ impl Node {
         let throttle = self.throttle.clone();
         self.keep(clock::spawn(async move { throttle.work().await }));
         if parts.memory.limit().is_some() {
-            self.keep(clock::spawn(MemoryKeeper::new(parts.memory.clone()).work()));
+            let keeper = MemoryKeeper::new(parts.memory.clone());
+            self.keep(clock::spawn(keeper.disk_keeper(self.directory.clone()).work()));
+            self.keep(clock::spawn(keeper.work()));
         }
         let node = self.clone();
         self.keep(clock::spawn(async move { node.supervise().await }));

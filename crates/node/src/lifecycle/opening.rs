@@ -7,8 +7,10 @@ use crate::cluster::ports::{OpenBackend, Ports};
 use crate::replicas::rollback;
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
+use keystead_lsm::Store;
 use keystead_net::Listener;
 use keystead_net::membership::{GossipConfig, PeerGossip};
+use keystead_partition::Memory;
 use keystead_raft::SpoolDir;
 use keystead_storage::backend::{RUNS, STAGING_DIR, StateBackend};
 use keystead_storage::disk::{DirLock, Disk, is_full};
@@ -64,6 +66,7 @@ pub(crate) struct Stores {
     pub(crate) identity: Identity,
     pub(crate) spool: SpoolDir,
     pub(crate) backend: Arc<dyn StateBackend>,
+    pub(crate) trees: Arc<Store>,
     pub(crate) log: SharedLog,
     pub(crate) recovery: Recovery,
 }
@@ -72,6 +75,7 @@ pub(crate) struct Stores {
 pub(crate) async fn open_stores(ports: &Ports, settings: &NodeSettings) -> Result<Stores> {
     let (identity_file, mut identity) = open_identity(ports, &settings.data).await?;
     let spool = open_spool(ports, &settings.data).await?;
+    let trees = open_trees(ports, settings).await?;
     // Open both concurrently: they account for most of the reads of a restart.
     let backend = with_reserve(ports, &identity_file, || open_backend(ports, &settings.data));
     let log = with_reserve(ports, &identity_file, || open_log(ports, settings, &identity));
@@ -83,7 +87,7 @@ pub(crate) async fn open_stores(ports: &Ports, settings: &NodeSettings) -> Resul
     identity.history.address = Some(settings.advertise.clone().unwrap_or_else(|| settings.listen.clone()));
     let (file, copy) = (identity_file.clone(), identity.clone());
     run_on(&ports.threads, ThreadKind::Backend, move || file.save(&copy)).await??;
-    Ok(Stores { identity_file, identity, spool, backend, log, recovery })
+    Ok(Stores { identity_file, identity, spool, backend, trees, log, recovery })
 }
 
 /// Opens a store. If the disk is full, frees a part of the reserve and tries once more.
@@ -186,6 +190,12 @@ fn restore_files(disk: &dyn Disk, name: &str, aside: &Path, dir: &Path) -> io::R
 async fn open_spool(ports: &Ports, data: &Path) -> Result<SpoolDir> {
     let (disk, dir) = (ports.disk.clone(), data.join("incoming"));
     run_on(&ports.threads, ThreadKind::Backend, move || SpoolDir::open(disk, &dir)).await?
+}
+
+async fn open_trees(ports: &Ports, settings: &NodeSettings) -> Result<Arc<Store>> {
+    let (disk, dir, cache) =
+        (ports.disk.clone(), settings.data.join("trees"), Memory::cache_bytes(settings.memory.bytes));
+    run_on(&ports.threads, ThreadKind::Backend, move || Store::open(disk, &dir, cache)).await?
 }
 
 async fn open_log(ports: &Ports, settings: &NodeSettings, identity: &Identity) -> Result<(SharedLog, Recovery)> {

@@ -5,6 +5,8 @@
 //! concurrently. The keeper runs only if a limit is set. It does not stall or reject writes: the write path checks the
 //! memory account for that.
 
+use super::disk_keeper::DiskKeeper;
+use crate::cluster::directory::Directory;
 use keystead_base::clock;
 use keystead_base::error::Code;
 use keystead_partition::{Memory, ReplicaState, SweepCursor};
@@ -30,6 +32,8 @@ const RETRY: Duration = Duration::from_secs(1);
 pub struct MemoryKeeper {
     memory: Arc<Memory>,
     sweeper: Sweeper,
+    /// Whether the disk keeper's last move to disk has failed.
+    cannot_spill: Arc<AtomicBool>,
 }
 
 /// The position of the clock sweep.
@@ -43,7 +47,12 @@ struct Sweeper {
 impl MemoryKeeper {
     /// Creates a keeper for a memory account.
     pub fn new(memory: Arc<Memory>) -> Self {
-        MemoryKeeper { memory, sweeper: Sweeper::default() }
+        MemoryKeeper { memory, sweeper: Sweeper::default(), cannot_spill: Arc::default() }
+    }
+
+    /// The task that must run beside this one if replicas may move to disk.
+    pub(crate) fn disk_keeper(&self, directory: Arc<Directory>) -> DiskKeeper {
+        DiskKeeper { memory: self.memory.clone(), directory, cannot_spill: self.cannot_spill.clone() }
     }
 
     /// Runs until the future is dropped.
@@ -53,6 +62,7 @@ impl MemoryKeeper {
                 // Woken or timed out, the round runs.
                 let _ = clock::timeout(PERIOD, self.memory.wanted()).await;
             }
+            self.memory.measure_caches();
             // Run both concurrently, so that neither blocks the other: a checkpoint waits for the disk, and a sweep
             // keeps finding values to evict as long as readers load them.
             let written = AtomicBool::new(false);
@@ -63,7 +73,9 @@ impl MemoryKeeper {
             };
             let (swept, bytes) = futures::join!(self.sweeper.evict(&self.memory, &written), writing);
             let stuck = self.memory.excess() > 0 && !swept && bytes == 0;
-            self.memory.set_exhausted(stuck);
+            // Writes wait for a move to disk, and are refused only if none can help.
+            let will_spill = || !self.cannot_spill.load(Relaxed) && self.memory.next_to_spill().is_some();
+            self.memory.set_exhausted(stuck && !will_spill());
             let sleep_time = sleep_time(&self.memory, stuck, swept, bytes);
             if !sleep_time.is_zero() {
                 clock::sleep(sleep_time).await;
@@ -119,7 +131,9 @@ async fn checkpoint(memory: &Memory) -> usize {
         return 0;
     }
     let replicas = memory.replicas();
-    let largest = replicas.iter().map(|state| (state.evictable_bytes(), state)).max_by_key(|(bytes, _)| *bytes);
+    // Small flushes would free little and leave many runs to merge.
+    let due = replicas.iter().filter(|state| memory.wants_checkpoints() || !state.is_on_disk());
+    let largest = due.map(|state| (state.evictable_bytes(), state)).max_by_key(|(bytes, _)| *bytes);
     match largest {
         Some((bytes, state)) if bytes > 0 && write(memory, state).await => bytes,
         _ => 0,

@@ -134,16 +134,13 @@ impl DirectReader {
                 return None;
             }
             let now_ms = state.indexes.time_ms.max(wall_ms);
-            let value = match state.rows.get(&row) {
-                // An expired entry may only be hidden once its deletion is committed.
-                Some(cell) if is_expired(cell.expires_ms(), now_ms) => return None,
-                // The value is missing if it has left RAM.
-                Some(cell) => Some(cell.value()?),
-                None => None,
-            };
-            (value, now_ms)
+            (state.peek(&row)?, now_ms)
         };
         let entry = value.map(|value| StoredValue::decode(&value)).transpose().ok()?;
+        // An expired entry may only be hidden once its deletion is committed.
+        if entry.as_ref().is_some_and(|entry| is_expired(entry.expires_ms, now_ms)) {
+            return None;
+        }
         // Checked last, so that the proof covers the moment at which the state was read.
         if self.confirmer.leads_now(&self.group) != Some(self.term) || run_ended() {
             return None;

@@ -106,7 +106,7 @@ impl RunPort {
     /// `NoLeader` without a quorum, or when the run has ended.
     pub async fn confirm(&self) -> Result<()> {
         let term = self.confirmer.confirm(&self.group).await?;
-        match term == self.term && !self.has_ended() {
+        match term == self.term && !self.has_ended() && self.rows.check().is_ok() {
             true => Ok(()),
             false => Err(Error::new(Code::NoLeader, "the partition's leader has changed")),
         }

@@ -23,7 +23,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use keystead_base::clock::{Instant, Random, WallClock};
-use keystead_base::error::Result;
+use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{AckLevel, HybridTime, MapId, NodeId, Reply, ReplyBody, RunId, Served};
@@ -138,6 +138,7 @@ impl Run {
     /// When the state cannot be read from the backend.
     pub(super) fn begin(parts: &ExecutorParts, queue: Arc<Queue>, term: u64, run: RunId) -> Result<Self> {
         let replica = parts.replica.clone();
+        replica.check()?;
         let number = |which| {
             let row = replica.get(&rows::partition_row(which))?;
             Ok(row.and_then(|row| rows::decode_number(&row)).unwrap_or(0))
@@ -211,6 +212,10 @@ impl Run {
         let mut committed_last = false;
         let mut gathering = None;
         loop {
+            // An entry that is due but cannot be read would start empty turns without end.
+            if self.replica.check().is_err() {
+                return Ended::ProposalFailed;
+            }
             let waiting = if self.repartition.is_open() { backlog.len() + jobs.len() } else { 0 };
             self.meter.observe(waiting, self.config.max_turn);
             self.meter.note_taken(backlog.len());
@@ -408,7 +413,13 @@ impl Run {
         count(&self.stats.commands);
         self.meter.note_answer();
         self.heat.record(|| waiting.job.request.op.footprint());
-        let Waiting { job, mut body } = waiting;
+        let Waiting { mut job, mut body } = waiting;
+        if let Err(error) = self.replica.check() {
+            // The reply may rest on a row that could not be read.
+            job.flown |= !job.request.op.is_read();
+            let what = format!("the partition's leader has stopped: {}", error.what);
+            return answers::refuse(job, Error::new(Code::NoLeader, what));
+        }
         if let Ok(ReplyBody::Revision(revision)) = &mut body {
             // All batches before the barrier are applied by now, including writes acknowledged at level `accepted`.
             *revision = self.replica.read().revision();

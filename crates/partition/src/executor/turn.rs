@@ -321,8 +321,11 @@ impl Run {
             permit.begin();
         }
         failpoint::reach("batch-before-propose");
-        match self.group.propose(self.term, batch).await {
-            Ok(receiver) => {
+        // The batch may rest on a row that could not be read.
+        let proposed =
+            if self.replica.check().is_ok() { self.group.propose(self.term, batch).await.ok() } else { None };
+        match proposed {
+            Some(receiver) => {
                 self.verdicts.push_back(Box::pin(receiver.wait()));
                 let early = |waiting: &mut Waiting| {
                     let request = &waiting.job.request;
@@ -336,7 +339,7 @@ impl Run {
                 self.in_flight_batches.push_back(flight);
                 Ok(())
             }
-            Err(_) => {
+            None => {
                 self.in_flight_batches.push_back(InFlightBatch::new(number, rows, waiting, permit));
                 Err(Ended::ProposalFailed)
             }

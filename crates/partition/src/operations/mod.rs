@@ -159,7 +159,7 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Byt
             changes.iter().map(|change| scope.row(&change.key)).collect()
         }
         Operation::Table(TableOp { action: Action::Find(_, search), .. }) => find::rows_read(&scope, search),
-        // These at most check for existence, and keys are always in RAM.
+        // These at most check for existence, which needs no value. On disk, `apply` looks their rows up.
         Operation::Basic(Op::PutMany { .. }) => Vec::new(),
         op => match op.footprint().keys {
             Keys::One(key) => vec![scope.row(key)],

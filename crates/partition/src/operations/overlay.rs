@@ -207,7 +207,7 @@ impl View {
         self.pending.get(row).map_or_else(|| self.replica.get(row), |(_, value)| Ok(value.clone()))
     }
 
-    /// Whether a row exists; never reads the backend.
+    /// Whether a row exists.
     pub fn contains(&self, row: &[u8]) -> bool {
         self.expiry(row).is_some_and(|expires_ms| !self.hides(row, expires_ms))
     }

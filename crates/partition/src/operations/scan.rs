@@ -12,6 +12,8 @@ use std::ops::Bound;
 
 /// Rows that a walk takes from the layers at a time.
 const WALK_ROWS: usize = 256;
+/// On disk, where a length is read with its value, it takes only about this many bytes of them.
+const WALK_BYTES: u64 = 256 << 10;
 
 /// An entry visited by a walk.
 pub(crate) struct Found {
@@ -44,13 +46,18 @@ impl View {
     ) -> Result<()> {
         let mut after = after.map(|key| rows::map_row(slot, map, key));
         let may_hide = self.may_hide();
+        let size = self.replica.map_size(map);
+        let most = match self.replica.is_on_disk() {
+            true => (WALK_BYTES * size.entries / size.bytes.max(1)).clamp(1, WALK_ROWS as u64) as usize,
+            false => WALK_ROWS,
+        };
         while slot <= until {
             let of_slot = rows::map_prefix(slot, map, prefix);
             // A caller's key may sort before the prefix.
             after = after.filter(|after| **after >= *of_slot);
             loop {
-                let chunk = self.lengths(&of_slot, after.as_deref(), WALK_ROWS);
-                let is_last = chunk.len() < WALK_ROWS;
+                let chunk = self.lengths(&of_slot, after.as_deref(), most);
+                let is_last = chunk.len() < most;
                 for (row, len) in chunk {
                     // Skip expired entries; the reader's batch deletes them.
                     if may_hide && !self.contains(&row) {
@@ -102,11 +109,10 @@ impl View {
             return Vec::new();
         }
         let overlaid = self.pending.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        // Each row of the overlay may stand for one applied row.
+        let applied = self.replica.between(from, to, is_descending, limit.saturating_add(overlaid.clone().count()));
         let mut found = Vec::from_iter(overlaid.filter(|(_, (_, value))| value.is_some()).map(|(row, _)| row.clone()));
-        let state = self.replica.read();
-        let mut applied = state.rows.between(from, to).filter(|row| !self.pending.contains_key(row.as_slice()));
-        let ordered = std::iter::from_fn(|| if is_descending { applied.next_back() } else { applied.next() });
-        found.extend(ordered.take(limit).map(|row| row.to_bytes()));
+        found.extend(applied.into_iter().filter(|row| !self.pending.contains_key(row)));
         found.sort_by(|a, b| if is_descending { b.cmp(a) } else { a.cmp(b) });
         found.truncate(limit);
         found

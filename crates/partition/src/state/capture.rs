@@ -1,4 +1,4 @@
-//! Records the rows that change while a backup, a split or a merge scans a partition.
+//! Records the rows that change while a backup, a split, a merge or a move to disk scans a partition.
 //!
 //! A scan alone is fuzzy. Followed by the changes since its start, it gives the rows as they were after one log entry.
 
@@ -67,6 +67,11 @@ impl Capture {
     /// entries.
     pub fn take(&self, min_bytes: usize) -> Result<Changes> {
         let _between_entries = self.replica.read();
+        self.take_locked(min_bytes)
+    }
+
+    /// As [`Capture::take`], for a caller that holds the state's lock.
+    pub(super) fn take_locked(&self, min_bytes: usize) -> Result<Changes> {
         if Arc::weak_count(&self.recorded) == 0 {
             return Err(Error::new(Code::Overloaded, "the partition changes faster than the store takes its backup")
                 .remedy("use a faster store, or take the backup under less load"));

@@ -1,7 +1,7 @@
 //! The in-memory row table of a replica: compact ordered keys, each with a cell that holds the value. It tracks its own
 //! memory use, does no I/O and is independent of logs, checkpoints and locks.
 //!
-//! Keys always stay in RAM, as in Bitcask; values can be evicted to the backend. A key takes 32 bytes in the tree and
+//! Its keys stay in RAM, as in Bitcask; values can be evicted to the backend. A key takes 32 bytes in the tree and
 //! needs no allocation up to 30 bytes. A value is one exactly sized allocation, so it never pins the network frame it
 //! arrived in.
 
@@ -264,6 +264,8 @@ pub(crate) struct Table {
     pages: Option<Pages>,
     bytes: usize,
     held: usize,
+    /// The part of `held` that stays when values are evicted.
+    keys: usize,
     dirty: usize,
     cold: usize,
 }
@@ -317,6 +319,7 @@ impl Table {
         let mut table = Table::default();
         for (key, cell) in &rows {
             table.held += ROW_OVERHEAD + key.held();
+            table.keys += ROW_OVERHEAD + key.held();
             table.count(key.as_slice().len(), &Footprint::of(cell));
         }
         table.answers = rows.extract_if(.., |(key, _)| is_answer(key.as_slice())).collect();
@@ -370,6 +373,11 @@ impl Table {
     /// Bytes of RAM used.
     pub(crate) fn held(&self) -> usize {
         self.held + self.pages.as_ref().map_or(0, Pages::held)
+    }
+
+    /// Bytes of RAM that the cells take without their values.
+    pub(crate) fn key_bytes(&self) -> usize {
+        self.keys
     }
 
     /// Bytes of RAM that cannot be evicted before a checkpoint.
@@ -451,6 +459,7 @@ impl Table {
             Some(before) => Some(self.forget(row.len(), &before)),
             None => {
                 self.held += ROW_OVERHEAD + key_held;
+                self.keys += ROW_OVERHEAD + key_held;
                 None
             }
         }
@@ -463,6 +472,7 @@ impl Table {
         }
         let (key, cell) = self.tree_mut(row).remove_entry(&RowKey::new(row))?;
         self.held -= ROW_OVERHEAD + key.held();
+        self.keys -= ROW_OVERHEAD + key.held();
         Some(self.forget(row.len(), &Footprint::of(&cell)))
     }
 

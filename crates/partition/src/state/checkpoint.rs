@@ -4,10 +4,11 @@
 //! A checkpoint is a fuzzy scan: the position and fence are captured exactly at the start, while rows may be newer.
 //! This module also installs received snapshots. It runs on blocking threads.
 
-use super::StateBuilder;
 use super::cells::RowKey;
+use super::disk::TreeBuilder;
 use super::replica::ReplicaState;
-use super::snapshot::read_chunk;
+use super::snapshot::{read_chunk, rows_in_chunk};
+use super::{State, StateBuilder};
 use crate::fence::Fence;
 use bytes::Bytes;
 use keystead_base::clock::{ThreadKind, run_on};
@@ -41,6 +42,10 @@ pub(crate) struct Position {
 const REPLAYED_ENTRIES: u64 = 4;
 
 impl Position {
+    pub(crate) fn as_snapshot(&self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
+    }
+
     /// The position at which a replica resumes after loading this one.
     pub(crate) fn at_start(mut self) -> Self {
         if let Some(applied) = self.applied.as_mut().filter(|_| planted(Bug::AppliedTooLow)) {
@@ -106,10 +111,11 @@ impl ReplicaState {
     /// Whether the next checkpoint will write all rows, not only those that changed.
     pub(crate) fn writes_all(&self) -> bool {
         let is_incomplete = self.read().changed.is_incomplete;
-        is_incomplete
-            || !self.backend.takes_changes()
-            || self.last_checkpoint().is_none()
-            || self.backend.wants_all(self.key)
+        !self.is_on_disk()
+            && (is_incomplete
+                || !self.backend.takes_changes()
+                || self.last_checkpoint().is_none()
+                || self.backend.wants_all(self.key))
     }
 
     /// Acquires a permit to write a full state; a node writes only a few concurrently. Do not hold `writing` while
@@ -127,6 +133,9 @@ impl ReplicaState {
         if self.closed.load(Relaxed) {
             return Err(Error::new(Code::ShuttingDown, "the replica has stopped"));
         }
+        if self.is_on_disk() {
+            return self.flush(requested_by_raft).map(|position| position.as_snapshot());
+        }
         let (position, dirty, log_bytes) = {
             let mut state = self.write();
             let log_bytes = if requested_by_raft { std::mem::take(&mut state.log_bytes) } else { 0 };
@@ -134,7 +143,7 @@ impl ReplicaState {
         };
         failpoint::reach("checkpoint-before-rows");
         let (is_incomplete, dirty) = (dirty.is_incomplete, dirty.into_sorted());
-        let meta = SnapshotMeta { last_log_id: position.applied, last_membership: position.membership.clone() };
+        let meta = position.as_snapshot();
         let mut encoded = || encode_meta(&position, index_of(&self.read().position.applied));
         // A checkpoint under memory pressure is not throttled.
         let mut breath = self.breath(requested_by_raft);
@@ -179,8 +188,8 @@ impl ReplicaState {
         }
     }
 
-    /// Replaces the state with a received snapshot. Rows stream into the backend chunk by chunk; cold rows of the old
-    /// state cannot be loaded meanwhile.
+    /// Replaces the state with a received snapshot. Rows stream to the disk chunk by chunk; cold rows of the old state
+    /// cannot be loaded meanwhile.
     pub(crate) fn write_installed(
         self: &Arc<Self>,
         pieces: &mut dyn Iterator<Item = Result<Bytes>>,
@@ -190,37 +199,46 @@ impl ReplicaState {
             return Err(Error::new(Code::ShuttingDown, "the replica has stopped"));
         }
         let _replacing = self.replacing();
-        let mut filling = StateBuilder::new(&self.memory, self.evictable);
+        let (count, mut pieces) = (pieces.size_hint().0, pieces.peekable());
+        let rows = count.saturating_mul(pieces.peek().and_then(|first| first.as_deref().ok()).map_or(0, rows_in_chunk));
         // Reads of cold values block until the install ends, so it is throttled only if there can be none.
         let mut breath = self.breath(!self.evictable);
-        let mut all = pieces.map(|piece| {
-            breath.take();
-            read_chunk(piece?, |row, value| filling.add(row, value))
-        });
-        let scan_end = position.serve_from;
+        let pieces = pieces.inspect(|_| breath.take());
         failpoint::reach("install-before-rows");
-        self.backend.install(self.key, &mut all, &mut || encode_meta(&position, scan_end))?;
+        let fresh = match self.installs_on_disk(rows) {
+            true => self.receive_on_disk(|builder| fill(builder, pieces), position.clone())?,
+            false => self.receive_in_ram(pieces, position.clone())?,
+        };
         failpoint::reach("install-before-swap");
-        let mut fresh = filling.finish();
-        fresh.position = position.clone();
+        let applied = index_of(&position.applied);
         *self.last_checkpoint() = Some(position);
-        let applied = index_of(&fresh.position.applied);
         let old = {
             let mut state = self.write();
-            fresh.pins = std::mem::take(&mut state.pins);
-            fresh.reported = (fresh.reported.0 + state.reported.0, state.reported.1);
-            let old = std::mem::replace(&mut *state, fresh);
-            self.report(&mut state);
+            let old = self.replace(&mut state, fresh);
             if let Some(feed) = self.feed() {
                 feed.reset(state.revision());
             }
             old
         };
-        drop(old);
+        self.discard(old);
         failpoint::reach("install-after-swap");
         self.applied.send_replace(applied);
         Ok(())
     }
+
+    fn receive_in_ram(&self, pieces: impl Iterator<Item = Result<Bytes>>, position: Position) -> Result<State> {
+        let mut filling = StateBuilder::new(&self.memory, self.evictable);
+        let mut all = pieces.map(|piece| read_chunk(piece?, |row, value| filling.add(row, value)));
+        self.backend.install(self.key, &mut all, &mut || encode_meta(&position, position.serve_from))?;
+        Ok(State { position, ..filling.finish() })
+    }
+}
+
+fn fill(builder: &mut TreeBuilder<'_>, pieces: impl Iterator<Item = Result<Bytes>>) -> Result<()> {
+    for piece in pieces {
+        read_chunk(piece?, |_, _| {})?.try_for_each(|(row, value)| builder.add(&row, &value))?;
+    }
+    Ok(())
 }
 
 /// Iterates over all rows in order, holding the state lock for a few at a time.

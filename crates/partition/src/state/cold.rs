@@ -62,6 +62,10 @@ impl State {
         self.rows.len() > self.rows.cold() + staying
     }
 
+    fn has_cold(&self) -> bool {
+        self.disk.is_some() || self.rows.cold() > 0
+    }
+
     fn is_cold(&self, row: &[u8]) -> bool {
         self.rows.get(row).is_some_and(super::cells::Found::is_cold)
     }
@@ -80,24 +84,32 @@ impl ReplicaState {
     /// Whether any of the rows is cold and must be loaded before a non-blocking thread reads it.
     pub fn any_cold<'a>(&self, rows: impl IntoIterator<Item = &'a [u8]>) -> bool {
         let state = self.read();
-        state.rows.cold() > 0 && rows.into_iter().any(|row| state.is_cold(row))
+        state.has_cold() && rows.into_iter().any(|row| state.is_cold(row) || state.misses(row))
     }
 
-    /// The length of a row's value if the row is cold.
+    /// The length of a row's value if the row is cold. On disk, where only a read tells, it is the mean length.
     pub(crate) fn cold_len(&self, row: &[u8]) -> Option<usize> {
         let state = self.read();
-        state.rows.get(row).filter(|cell| cell.is_cold()).map(super::cells::Found::len)
+        match &state.disk {
+            Some(disk) => state.misses(row).then(|| (disk.bytes / disk.rows.max(1)) as usize),
+            None => state.rows.get(row).filter(|cell| cell.is_cold()).map(super::cells::Found::len),
+        }
     }
 
     pub(crate) fn has_cold(&self) -> bool {
-        self.read().rows.cold() > 0
+        self.read().has_cold()
     }
 
-    /// Loads cold rows on a blocking thread and keeps them in RAM until the pins are dropped.
+    /// Loads cold rows on a blocking thread and keeps them in RAM until the pins are dropped. A replica on disk loads
+    /// them into the row cache instead.
     ///
     /// # Errors
     /// Backend corruption or disk errors.
     pub async fn warm(self: &Arc<Self>, wanted: Vec<Bytes>) -> Result<Option<Pinned>> {
+        if self.is_on_disk() {
+            let (state, lookup) = (self.clone(), self.read().look_up(wanted.iter().map(|row| &row[..])));
+            return run_on(&self.threads, ThreadKind::Backend, move || state.finish(lookup)).await?.map(|_| None);
+        }
         let Some(pinned) = self.pin_cold(&wanted) else { return Ok(None) };
         let load = move || {
             pinned.state.load_pinned(&pinned.rows)?;
@@ -205,11 +217,11 @@ impl ReplicaState {
     /// bytes freed.
     pub fn sweep(&self, hand: SweepCursor, most_rows: usize) -> (SweepCursor, usize) {
         // While keys alone exceed the eviction target, sweeps repeat without end, even on an idle peer.
-        if !self.evictable || hand.is_at_the_start() && !self.read().has_values_to_evict() {
+        if !self.evictable || self.is_on_disk() || hand.is_at_the_start() && !self.read().has_values_to_evict() {
             return (SweepCursor(None), 0);
         }
         let mut state = self.write();
-        let State { rows, pins, .. } = &mut *state;
+        let State { rows, pins, disk: None, .. } = &mut *state else { return (SweepCursor(None), 0) };
         let keep = |row: &RowKey| rows::is_resident(row.as_slice()) || pins.contains_key(row.as_slice());
         let Swept { next, evicted, freed } = rows.sweep(hand.0.as_ref(), most_rows, keep);
         self.memory.stats.evicted.fetch_add(evicted as u64, Relaxed);
@@ -222,8 +234,9 @@ impl ReplicaState {
         if self.evictable { self.read().held().1 } else { 0 }
     }
 
-    /// The number of cold rows.
+    /// The number of cold rows. On disk, that is all rows which are not kept in RAM for good.
     pub fn cold_rows(&self) -> usize {
-        self.read().rows.cold()
+        let state = self.read();
+        state.disk.as_ref().map_or(state.rows.cold(), |disk| disk.rows as usize)
     }
 }

@@ -5,6 +5,7 @@
 //! confuse them with later writes.
 
 use super::checkpoint::{FuzzyScan, encode_meta, index_of};
+use super::disk::TreeBuilder;
 use super::replica::ReplicaState;
 use crate::rows;
 use crate::rows::PartitionRow;
@@ -31,6 +32,11 @@ impl ReplicaState {
             let leapt = rows::decode_number(&value).filter(|_| row == revision).map(|at| at + REVISION_JUMP);
             Ok((row, leapt.map_or(value, rows::encode_number)))
         });
+        if self.is_on_disk() {
+            let mut builder = TreeBuilder::new(self, other)?;
+            all.try_for_each(|found: Result<_>| found.and_then(|(row, value)| builder.add(&row, &value)))?;
+            return builder.commit(position).map(drop);
+        }
         let end = index_of(&position.applied);
         self.backend.checkpoint(other, Rows::All(&mut all), &mut || encode_meta(&position, end))
     }

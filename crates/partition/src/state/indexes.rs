@@ -1,6 +1,6 @@
 //! In-memory indexes over a replica's rows: expiry times, and entries and bytes per map. They are rebuilt from the rows
-//! at startup and updated on every apply, so all replicas agree and a new leader has them immediately. They are never
-//! persisted.
+//! at startup and updated on every apply, so all replicas agree and a new leader has them immediately. Only a replica
+//! on disk persists them.
 
 use super::cells::Before;
 use super::expiry::ExpiryIndex;
@@ -37,7 +37,7 @@ impl MapSize {
 /// The indexes of a replica.
 #[derive(Debug, Default)]
 pub(crate) struct Indexes {
-    maps: BTreeMap<MapId, MapSize>,
+    pub(super) maps: BTreeMap<MapId, MapSize>,
     /// The rows of pipelines, by their id and, for a shard's own rows, their slot number.
     pub(crate) pipelines: BTreeMap<(u32, Option<u16>), MapSize>,
     /// Rows that expire, by their time.
@@ -59,19 +59,8 @@ impl Indexes {
     /// Records a put; `before` describes the previous value.
     pub(crate) fn on_put(&mut self, row: &[u8], value: &[u8], expires_ms: u64, before: Option<Before>) {
         self.expiry.moved(row, before.map_or(0, |before| before.expires_ms), expires_ms);
-        if let Some(map) = rows::map_of(row) {
-            let size = self.maps.entry(map).or_default();
-            match before {
-                Some(before) => size.bytes = size.bytes - before.len as u64 + value.len() as u64,
-                None => {
-                    size.entries += 1;
-                    size.bytes += (row.len() + value.len()) as u64;
-                }
-            }
-        } else if let Some(id) = pipeline_of(row) {
-            let size = self.pipelines.entry(id).or_default();
-            *size = size.with(row.len(), before.map(|before| before.len), Some(value.len()));
-        } else if rows::is_time_row(row) {
+        self.resize(row, before.map(|before| before.len), Some(value.len()));
+        if rows::is_time_row(row) {
             self.time_ms = rows::decode_number(value).map_or(0, |time| HybridTime(time).ms());
         }
     }
@@ -79,21 +68,24 @@ impl Indexes {
     /// Records a delete; `before` describes the previous value.
     pub(crate) fn on_delete(&mut self, row: &[u8], before: Before) {
         self.expiry.moved(row, before.expires_ms, 0);
-        if let Some(map) = rows::map_of(row)
-            && let Some(size) = self.maps.get_mut(&map)
-        {
-            size.entries -= 1;
-            size.bytes -= (row.len() + before.len) as u64;
+        self.resize(row, Some(before.len), None);
+    }
+
+    /// Updates the size of a row's map or pipeline, given the lengths of its values.
+    #[inline]
+    pub(super) fn resize(&mut self, row: &[u8], before: Option<usize>, after: Option<usize>) {
+        fn update<K: Ord + Copy>(sizes: &mut BTreeMap<K, MapSize>, key: K, change: impl FnOnce(MapSize) -> MapSize) {
+            let size = sizes.entry(key).or_default();
+            *size = change(*size);
             if size.entries == 0 {
-                self.maps.remove(&map);
+                sizes.remove(&key);
             }
-        } else if let Some(id) = pipeline_of(row)
-            && let Some(size) = self.pipelines.get_mut(&id)
-        {
-            *size = size.with(row.len(), Some(before.len), None);
-            if size.entries == 0 {
-                self.pipelines.remove(&id);
-            }
+        }
+        let change = |size: MapSize| size.with(row.len(), before, after);
+        if let Some(map) = rows::map_of(row) {
+            update(&mut self.maps, map, change);
+        } else if let Some(id) = pipeline_of(row) {
+            update(&mut self.pipelines, id, change);
         }
     }
 

@@ -7,11 +7,12 @@
 
 use super::replica::ReplicaState;
 use keystead_base::flow::BackgroundThrottle;
+use keystead_lsm::Store;
 use keystead_storage::backend::ReplicaKey;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -31,6 +32,12 @@ const CHECKPOINT_ABOVE: (u64, u64) = (3, 32);
 const STALL_ABOVE: (u64, u64) = (5, 32);
 /// Rows loaded at startup keep their values in RAM up to this fraction.
 const LOAD_TO: (u64, u64) = (7, 16);
+/// Replicas move to disk when the keys in RAM and the caches exceed this fraction.
+const KEYS: (u64, u64) = (1, 4);
+/// The caches of the replicas on disk take this fraction.
+const CACHES: (u64, u64) = (7, 32);
+/// Without a limit, they only serve the return of those replicas to RAM.
+const UNLIMITED_CACHES: u64 = 4 << 20;
 
 /// Counts since the process began.
 #[derive(Debug, Default)]
@@ -74,7 +81,12 @@ pub struct Memory {
     exhausted: AtomicBool,
     wanted: Notify,
     /// Changes whenever memory may have been freed.
-    room: watch::Sender<u64>,
+    pub(super) room: watch::Sender<u64>,
+    store: OnceLock<Arc<Store>>,
+    /// The part of `used` that the store's caches took when they were last measured.
+    cached: AtomicU64,
+    pub(super) files_changed: Notify,
+    spills_are_held: AtomicBool,
     replicas: Mutex<BTreeMap<ReplicaKey, Weak<ReplicaState>>>,
     /// Permits to write or install a full state.
     pub(crate) whole: Semaphore,
@@ -100,6 +112,10 @@ impl Memory {
             exhausted: AtomicBool::new(false),
             wanted: Notify::new(),
             room: watch::Sender::new(0),
+            store: OnceLock::new(),
+            cached: AtomicU64::new(0),
+            files_changed: Notify::new(),
+            spills_are_held: AtomicBool::new(false),
             whole: Semaphore::new(MAX_CONCURRENT_FULL_STATES),
             replicas: Mutex::default(),
             ease: BackgroundThrottle::default(),
@@ -110,6 +126,67 @@ impl Memory {
     /// The limit, if there is one.
     pub fn limit(&self) -> Option<u64> {
         self.limit
+    }
+
+    /// The size for the caches of a [`Store`] under a limit.
+    #[doc(hidden)]
+    pub fn cache_bytes(limit: Option<u64>) -> u64 {
+        limit.map_or(UNLIMITED_CACHES, |limit| limit / CACHES.1 * CACHES.0)
+    }
+
+    /// Lets replicas move to disk. Call it once, before any is loaded.
+    #[doc(hidden)]
+    pub fn keep_store(&self, store: Arc<Store>) {
+        drop(self.store.set(store));
+    }
+
+    /// The files of the replicas on disk.
+    #[doc(hidden)]
+    pub fn store(&self) -> Option<&Arc<Store>> {
+        self.store.get()
+    }
+
+    /// Keeps further replicas from moving to disk, or lets them again.
+    #[doc(hidden)]
+    pub fn hold_spills(&self, are_held: bool) {
+        self.spills_are_held.store(are_held, Relaxed);
+    }
+
+    pub(super) fn may_spill(&self) -> bool {
+        self.store().is_some() && !self.spills_are_held.load(Relaxed)
+    }
+
+    /// Counts what the store's caches hold now.
+    #[doc(hidden)]
+    pub fn measure_caches(&self) {
+        let now = self.store().map_or(0, |store| store.cached_bytes());
+        self.account(self.cached.swap(now, Relaxed) as usize, now as usize);
+    }
+
+    /// What the keys in RAM may take, together with the caches of the replicas on disk. Tests lower it along with the
+    /// eviction threshold.
+    fn key_room(&self) -> u64 {
+        self.share(KEYS).min(self.evict_above().saturating_mul(4))
+    }
+
+    /// Whether the keys in RAM, with this many more bytes of them, call for a move to disk.
+    pub(super) fn has_too_many_keys(&self, more: usize) -> bool {
+        let keys = self.replicas().iter().fold(more, |sum, state| sum.saturating_add(state.key_bytes()));
+        (keys as u64).saturating_add(self.cached.load(Relaxed)) > self.key_room()
+    }
+
+    /// The replica that should move to disk now, if any.
+    #[doc(hidden)]
+    pub fn next_to_spill(&self) -> Option<Arc<ReplicaState>> {
+        let (bytes, largest) = self.replicas().into_iter().map(|it| (it.key_bytes(), it)).max_by_key(|it| it.0)?;
+        // Files would save a nearly empty replica nothing.
+        (bytes as u64 > self.key_room() / 1024 && self.has_too_many_keys(0)).then_some(largest)
+    }
+
+    /// Waits until a replica on disk has been flushed.
+    #[doc(hidden)]
+    pub async fn files_changed(&self) {
+        self.files_changed.notified().await;
     }
 
     /// Bytes used.

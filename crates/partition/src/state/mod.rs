@@ -1,17 +1,18 @@
-//! A replica's rows, indexes, fence and applied index, which change together. `apply` only puts and deletes rows; it
-//! takes no locks and does no I/O.
+//! A replica's rows, indexes, fence and applied index, which change together. `apply` only puts and deletes rows.
 
 pub(crate) mod capture;
 pub(crate) mod cells;
 pub(crate) mod changed;
 pub(crate) mod checkpoint;
 pub(crate) mod cold;
+mod disk;
 pub(crate) mod expiry;
 pub(crate) mod feed;
 pub(crate) mod force_recovery;
 pub(crate) mod indexes;
 pub(crate) mod memory;
 mod pages;
+mod read;
 pub(crate) mod replica;
 pub(crate) mod snapshot;
 
@@ -30,7 +31,9 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct State {
     pub(super) position: Position,
+    /// All rows, or the kept ones of a replica on disk.
     pub(super) rows: Table,
+    pub(super) disk: Option<Box<disk::OnDisk>>,
     pub(super) indexes: Indexes,
     /// Rows that changed since the last checkpoint, for backends that take changes.
     pub(super) changed: Changed,
@@ -49,6 +52,19 @@ impl State {
         true
     }
 
+    /// Passes an entry through the fence, and on to the feed. Returns whether it takes effect.
+    fn admit(&mut self, log_id: &LogId, entry: &PartitionEntry, feed: Option<&Feed>) -> bool {
+        let batch = match entry {
+            PartitionEntry::Marker(marker) => return self.position.fence.admit_marker(term_of(log_id), marker),
+            PartitionEntry::Batch(batch) => batch,
+        };
+        let is_admitted = self.position.fence.admit_batch(term_of(log_id), batch);
+        if let Some(feed) = feed.filter(|_| is_admitted) {
+            feed.append(batch);
+        }
+        is_admitted
+    }
+
     pub(super) fn apply(
         &mut self,
         log_id: &LogId,
@@ -56,16 +72,10 @@ impl State {
         track: bool,
         feed: Option<&Feed>,
     ) -> bool {
-        let batch = match entry {
-            PartitionEntry::Marker(marker) => return self.position.fence.admit_marker(term_of(log_id), &marker),
-            PartitionEntry::Batch(batch) => batch,
-        };
-        if !self.position.fence.admit_batch(term_of(log_id), &batch) {
+        if !self.admit(log_id, &entry, feed) {
             return false;
         }
-        if let Some(feed) = feed {
-            feed.append(&batch);
-        }
+        let PartitionEntry::Batch(batch) = entry else { return true };
         for (row, value) in steps {
             match value {
                 Some(value) => self.put(row, value, track),
@@ -114,7 +124,8 @@ impl State {
     /// Bytes of RAM: (total, not evictable before a checkpoint).
     pub(super) fn held(&self) -> (usize, usize) {
         let changed = self.changed.held();
-        (self.rows.held() + changed + self.indexes.held(), self.rows.dirty() + changed)
+        let (tree, unflushed) = self.disk.as_ref().map_or((0, 0), |disk| disk.tree.held());
+        (self.rows.held() + changed + self.indexes.held() + tree, self.rows.dirty() + changed + unflushed)
     }
 
     fn delete(&mut self, row: &[u8], track: bool) {
@@ -148,6 +159,13 @@ impl<'a> StateBuilder<'a> {
     pub(super) fn new(memory: &'a Memory, evictable: bool) -> Self {
         let pages = (!evictable).then(Pages::default);
         StateBuilder { memory, evictable, rows: Vec::new(), pages, indexes: Indexes::default(), held: 0, accounted: 0 }
+    }
+
+    /// For the kept rows of a replica on disk, none of which is cold.
+    fn kept(memory: &'a Memory) -> Self {
+        let mut builder = StateBuilder::new(memory, false);
+        builder.pages = None;
+        builder
     }
 
     pub(super) fn add(&mut self, row: &[u8], value: &[u8]) {

@@ -1,8 +1,8 @@
-//! A replica's shared state: its lock, reads, and the apply path for committed entries. Checkpoints and snapshots run
+//! A replica's shared state: its lock, its sizes, and the apply path for committed entries. Checkpoints and snapshots run
 //! concurrently and lock it for a few rows at a time.
 
-use super::cells::{Found, RowKey};
 use super::checkpoint::{Position, decode_meta, index_of};
+use super::disk::{Prepared, Stored};
 use super::feed::Feed;
 use super::indexes::MapSize;
 use super::memory::Memory;
@@ -13,22 +13,18 @@ use crate::rows;
 use crate::sessions::KeptAnswer;
 use bytes::Bytes;
 use keystead_base::clock::Threads;
-use keystead_base::error::Result;
+use keystead_base::error::{Error, Result};
 use keystead_base::failpoint;
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{GroupId, MapId};
 use keystead_raft::{Committed, LogId, Outcome, StoredMembership};
 use keystead_storage::backend::{ReplicaKey, StateBackend};
-use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 /// Other tasks get their turn after an entry with this many rows of pipelines.
 const MANY_ROWS: u32 = 256;
-
-/// Rows with their values, and where to resume.
-type Scanned = (Vec<(Bytes, Bytes)>, Option<Bytes>);
 
 /// One replica's state.
 pub struct ReplicaState {
@@ -56,6 +52,12 @@ pub struct ReplicaState {
     pub(crate) has_applied_steps: AtomicBool,
     /// The change feed; the meta group has none.
     feed: OnceLock<Arc<Feed>>,
+    /// Set under the state's lock.
+    pub(super) is_on_disk: AtomicBool,
+    pub(crate) has_too_many_runs: AtomicBool,
+    pub(super) prepared: Mutex<Option<Prepared>>,
+    /// See [`ReplicaState::check`].
+    pub(super) failure: OnceLock<Error>,
 }
 
 impl Drop for ReplicaState {
@@ -65,6 +67,20 @@ impl Drop for ReplicaState {
         self.memory.account(held, 0);
         self.memory.account_dirty(dirty, 0);
     }
+}
+
+/// A state in RAM, its position, and whether the backend had a checkpoint.
+fn load_checkpoint(
+    key: ReplicaKey,
+    backend: &dyn StateBackend,
+    mut filling: StateBuilder<'_>,
+) -> Result<(State, Position, bool)> {
+    let meta = backend.load(key, &mut |row, value| filling.add(&row, &value))?;
+    let mut position = meta.as_ref().map_or_else(|| Ok(Position::default()), |meta| decode_meta(meta))?;
+    if let Some(ahead) = backend.ahead(key)? {
+        position.serve_from = position.serve_from.max(decode_meta(&ahead)?.serve_from);
+    }
+    Ok((filling.finish(), position, meta.is_some()))
 }
 
 impl ReplicaState {
@@ -80,15 +96,11 @@ impl ReplicaState {
     ) -> Result<Arc<Self>> {
         // The meta group's rows are all read at every change, so they stay in RAM.
         let evictable = backend.serves_rows() && memory.limit().is_some() && key.group != GroupId::META;
-        let mut filling = StateBuilder::new(&memory, evictable);
-        let meta = backend.load(key, &mut |row, value| filling.add(&row, &value))?;
-        let whole = meta.is_some();
-        let mut position = meta.map_or_else(|| Ok(Position::default()), |meta| decode_meta(&meta))?;
-        if let Some(ahead) = backend.ahead(key)? {
-            position.serve_from = position.serve_from.max(decode_meta(&ahead)?.serve_from);
-        }
-        let checkpoint = whole.then(|| position.clone());
-        let mut state = filling.finish();
+        let (mut state, position, whole) = match Stored::open(key, &*backend, &memory)? {
+            Some(Stored { state, position }) => (state, position, true),
+            None => load_checkpoint(key, &*backend, StateBuilder::new(&memory, evictable))?,
+        };
+        let (checkpoint, is_on_disk) = (whole.then(|| position.clone()), state.disk.is_some());
         state.position = position.at_start();
         let applied = watch::Sender::new(index_of(&state.position.applied));
         let loaded = Arc::new(ReplicaState {
@@ -107,7 +119,16 @@ impl ReplicaState {
             ending: AtomicBool::new(false),
             has_applied_steps: AtomicBool::new(false),
             feed: OnceLock::new(),
+            is_on_disk: AtomicBool::new(is_on_disk),
+            has_too_many_runs: AtomicBool::new(false),
+            prepared: Mutex::default(),
+            failure: OnceLock::new(),
         });
+        if is_on_disk && !evictable {
+            let (backend, threads, memory) = (loaded.backend.clone(), loaded.threads.clone(), loaded.memory.clone());
+            loaded.leave_disk()?;
+            return ReplicaState::load(key, backend, threads, memory);
+        }
         loaded.report(&mut loaded.write());
         loaded.memory.register(key, &loaded);
         Ok(loaded)
@@ -131,6 +152,7 @@ impl ReplicaState {
         self.end_soon();
         let _one = self.writing.lock().await;
         self.closed.store(true, Relaxed);
+        self.close_tree();
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
@@ -162,120 +184,9 @@ impl ReplicaState {
         self.evictable
     }
 
-    /// A row's value. Blocks when it is cold: see [`ReplicaState::warm`].
-    ///
-    /// # Errors
-    /// When the value is not in RAM and cannot be read from the backend.
-    pub fn get(&self, row: &[u8]) -> Result<Option<Bytes>> {
-        match self.read().rows.get(row).map(Found::value) {
-            None => return Ok(None),
-            Some(Some(value)) => return Ok(Some(value)),
-            Some(None) => {}
-        }
-        self.get_cold(row)
-    }
-
-    /// An existing row's expiry time (0: never); never reads the backend.
-    pub fn expiry(&self, row: &[u8]) -> Option<u64> {
-        self.read().rows.get(row).map(Found::expires_ms)
-    }
-
-    /// The length of a row's value; never reads the backend.
-    pub fn row_len(&self, row: &[u8]) -> Option<usize> {
-        self.read().rows.get(row).map(Found::len)
-    }
-
-    /// A map's size with these rows overlaid, computed atomically.
-    pub(crate) fn map_size_with<'a>(
-        &self,
-        map: MapId,
-        over: impl Iterator<Item = (&'a Bytes, Option<&'a Bytes>)>,
-    ) -> MapSize {
-        let state = self.read();
-        let mut size = state.indexes.map_size(map);
-        for (row, value) in over.filter(|(row, _)| rows::map_of(row) == Some(map)) {
-            let before = state.rows.get(row).map(Found::len);
-            size = size.with(row.len(), before, value.map(Bytes::len));
-        }
-        size
-    }
-
-    /// Up to `limit` rows of a map that follow `after`. Fewer mean that the partition has no more.
-    pub(crate) fn rows_after(&self, map: MapId, after: &[u8], limit: usize) -> Vec<Bytes> {
-        let state = self.read();
-        let slot_from =
-            |from: &[u8]| state.rows.range(Bound::Included(from)).next().and_then(|(row, _)| rows::slot_of_row(row));
-        let (mut found, mut slot) = (Vec::new(), slot_from(after));
-        while let Some(at) = slot {
-            let prefix = rows::map_prefix(at, map, b"");
-            let from = if after >= &prefix[..] { Bound::Excluded(after) } else { Bound::Included(&prefix[..]) };
-            let of_slot = state.rows.range(from).map(|(row, _)| row);
-            let of_slot = of_slot.take_while(|row| row.starts_with(&prefix)).take(limit - found.len());
-            found.extend(of_slot.map(Bytes::copy_from_slice));
-            slot = slot_from(&(at.0 + 1).to_be_bytes()).filter(|_| found.len() < limit);
-        }
-        found
-    }
-
-    /// When the next row expires, by the partition's time.
-    pub fn next_expiry(&self) -> Option<u64> {
-        self.read().indexes.expiry.next()
-    }
-
-    /// Rows that have expired at a time, the oldest first, at most `limit`.
-    pub(crate) fn expired(&self, now_ms: u64, limit: usize) -> Vec<Bytes> {
-        self.read().indexes.expiry.due(now_ms, limit)
-    }
-
     /// The partition's time, as far as it is applied here; Unix milliseconds.
     pub fn time_ms(&self) -> u64 {
         self.read().indexes.time_ms
-    }
-
-    /// The rows that start with `prefix`, from `after` (exclusive) on, at most `limit`.
-    ///
-    /// # Errors
-    /// As [`ReplicaState::get`].
-    pub fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
-        self.scan_bounded(prefix, after.map_or(Bound::Included(prefix), Bound::Excluded), limit)
-    }
-
-    /// As [`ReplicaState::scan`], from a bound that is not below `prefix`.
-    pub fn scan_bounded(&self, prefix: &[u8], from: Bound<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
-        let mut found = Vec::new();
-        let mut last: Option<RowKey> = None;
-        loop {
-            let wanted = limit - found.len();
-            let taken = self.take(prefix, last.as_ref().map_or(from, |last| Bound::Excluded(last.as_slice())), wanted);
-            let full = taken.len() == wanted;
-            last = taken.last().map(|(row, _)| row.clone());
-            found.extend(self.fill(taken)?);
-            // Rows deleted during the load can leave the result short.
-            if !full || found.len() == limit {
-                return Ok(found);
-            }
-        }
-    }
-
-    fn take(&self, prefix: &[u8], from: Bound<&[u8]>, limit: usize) -> Vec<(RowKey, Option<Bytes>)> {
-        let state = self.read();
-        let range = state.rows.range(from);
-        let range = range.take_while(|(row, _)| row.starts_with(prefix)).take(limit);
-        range.map(|(row, cell)| (RowKey::new(row), cell.value())).collect()
-    }
-
-    /// The first row at or after `from`.
-    pub fn first_from(&self, from: &[u8]) -> Option<Bytes> {
-        self.read().rows.range(Bound::Included(from)).next().map(|(row, _)| Bytes::copy_from_slice(row))
-    }
-
-    /// The rows that start with `prefix`, from `after` (exclusive) on, at most `limit`, with the
-    /// lengths of their values; never reads the backend.
-    pub fn lengths(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, usize)> {
-        let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
-        let state = self.read();
-        let range = state.rows.range(from).take_while(|(row, _)| row.starts_with(prefix));
-        range.take(limit).map(|(row, cell)| (Bytes::copy_from_slice(row), cell.len())).collect()
     }
 
     /// The deduplication records.
@@ -334,10 +245,10 @@ impl ReplicaState {
         *self.applied.borrow()
     }
 
-    /// Whether the applied index has passed the end of the scan that the rows came from.
+    /// Whether the applied index has passed the end of the scan that the rows came from, and they can be read.
     pub fn may_serve(&self) -> bool {
         let position = &self.read().position;
-        index_of(&position.applied) >= position.serve_from || planted(Bug::ServeEarly)
+        index_of(&position.applied) >= position.serve_from && self.failure.get().is_none() || planted(Bug::ServeEarly)
     }
 
     /// Whether a child has applied all rows of its parents. The batches before that carry no revision.
@@ -355,7 +266,7 @@ impl ReplicaState {
     /// Applies a committed entry, which only puts and deletes rows.
     ///
     /// # Errors
-    /// The entry cannot be decoded.
+    /// The entry cannot be decoded, or the replica has failed its [`ReplicaState::check`].
     pub(crate) fn apply(&self, log_id: LogId, entry: Committed<'_>) -> Result<Outcome> {
         let took_effect = match entry {
             Committed::Blank => self.write().advance(log_id),
@@ -372,13 +283,15 @@ impl ReplicaState {
                 failpoint::reach("apply-before");
                 let entry = PartitionEntry::decode_to_apply(payload)?;
                 self.has_applied_steps.store(entry.0.count >= MANY_ROWS, Relaxed);
-                let mut state = self.write();
-                let took_effect =
-                    state.apply(&log_id, entry, self.backend.takes_changes(), self.feed().map(|feed| &**feed));
-                state.log_bytes += payload.len() as u64;
-                self.report(&mut state);
-                state.advance(log_id);
-                took_effect
+                match Some(self.write()).filter(|state| state.disk.is_none()) {
+                    Some(mut state) => {
+                        let feed = self.feed().map(|feed| &**feed);
+                        let took_effect = state.apply(&log_id, entry, self.backend.takes_changes(), feed);
+                        self.note_applied(&mut state, log_id, payload.len());
+                        took_effect
+                    }
+                    None => self.apply_on_disk(log_id, &entry, payload.len())?,
+                }
             }
         };
         self.applied.send_if_modified(|applied| {
@@ -390,10 +303,17 @@ impl ReplicaState {
         Ok(Outcome { took_effect, answer: Bytes::new() })
     }
 
+    pub(super) fn note_applied(&self, state: &mut State, log_id: LogId, log_bytes: usize) {
+        state.log_bytes += log_bytes as u64;
+        self.report(state);
+        state.advance(log_id);
+    }
+
     /// Number of rows, their bytes, and the log bytes applied since the last checkpoint.
     pub fn size(&self) -> (usize, usize, u64) {
         let state = self.read();
-        (state.rows.len(), state.rows.bytes(), state.log_bytes)
+        let (rows, bytes) = state.disk.as_ref().map_or((0, 0), |disk| (disk.rows as usize, disk.bytes as usize));
+        (state.rows.len() + rows, state.rows.bytes() + bytes, state.log_bytes)
     }
 
     /// Bytes of RAM that the state takes, overheads included.
@@ -414,23 +334,5 @@ impl ReplicaState {
     /// The index up to which the last checkpoint makes the log unnecessary.
     pub fn checkpoint_index(&self) -> Option<u64> {
         self.last_checkpoint().as_ref().map(|position| index_of(&position.applied))
-    }
-
-    /// The rows after `cursor`, and where to resume; `None` at the end. Blocks for cold rows and does not cache them.
-    pub fn scan_from(&self, cursor: Option<&[u8]>, max_rows: usize, max_bytes: usize) -> Result<Scanned> {
-        let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut taken, mut bytes, mut next) = (Vec::<(RowKey, _)>::new(), 0, None);
-        {
-            let state = self.read();
-            for (row, cell) in state.rows.range(from) {
-                if taken.len() >= max_rows || bytes >= max_bytes {
-                    next = taken.last().map(|(row, _)| row.to_bytes());
-                    break;
-                }
-                bytes += row.len() + cell.len();
-                taken.push((RowKey::new(row), cell.peek()));
-            }
-        }
-        Ok((self.fill(taken)?, next))
     }
 }

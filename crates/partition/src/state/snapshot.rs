@@ -42,6 +42,11 @@ pub(crate) fn read_chunk(mut chunk: Bytes, visit: impl FnMut(&[u8], &[u8])) -> R
     PackedRows::read(chunk, visit).filter(|rows| rows.len() == count as usize).ok_or_else(damaged)
 }
 
+/// The number of rows that a chunk claims to have.
+pub(crate) fn rows_in_chunk(chunk: &[u8]) -> usize {
+    chunk.get(1..).and_then(|mut rest| rest.try_get_u32_le().ok()).unwrap_or(0) as usize
+}
+
 impl ReplicaState {
     /// The rows after `cursor` as a chunk, copied once; `None` when one of them is cold.
     fn resident_chunk(&self, cursor: Option<&[u8]>, max_bytes: usize) -> Option<Chunk> {
@@ -50,7 +55,7 @@ impl ReplicaState {
         out.put_u8(CHUNK_VERSION);
         out.put_u32_le(0);
         let (mut count, mut last): (u32, Option<&[u8]>) = (0, None);
-        let state = self.read();
+        let state = Some(self.read()).filter(|state| state.disk.is_none())?;
         let mut next = None;
         for (row, cell) in state.rows.range(from) {
             if out.len() >= max_bytes && last.is_some() {
@@ -75,15 +80,26 @@ impl Machine for ReplicaMachine {
     }
 
     fn must_wait(&self) -> bool {
-        self.0.memory().is_stalled() || self.0.has_applied_steps.load(Ordering::Relaxed)
+        let has_too_many_runs = self.0.has_too_many_runs.load(Ordering::Relaxed);
+        self.0.memory().is_stalled() || has_too_many_runs || self.0.has_applied_steps.load(Ordering::Relaxed)
     }
 
     async fn wait(&self) {
         if self.0.memory().is_stalled() {
             self.0.memory().wait_for_memory().await
+        } else if self.0.has_too_many_runs.load(Ordering::Relaxed) {
+            self.0.wait_for_merge().await
         } else {
             tokio::task::yield_now().await
         }
+    }
+
+    fn must_prepare(&self) -> bool {
+        self.0.is_on_disk()
+    }
+
+    async fn prepare(&self, log_id: LogId, payload: &Bytes) {
+        self.0.prepare(log_id, payload).await;
     }
 
     fn is_followed(&self) -> bool {
@@ -109,7 +125,7 @@ impl Machine for ReplicaMachine {
         // contain.
         let position = self.0.read().position.clone();
         position.applied?;
-        let meta = SnapshotMeta { last_log_id: position.applied, last_membership: position.membership.clone() };
+        let meta = position.as_snapshot();
         Some((meta, Arc::new(Source { state: self.0.clone(), position, begun: AtomicBool::new(false) })))
     }
 

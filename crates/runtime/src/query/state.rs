@@ -205,9 +205,10 @@ fn key_rows(host: &ShardHost, id: u32, key: &[u8]) -> Result<KeyRows> {
             let what = format!("the state of key {} is larger than {KEY_BYTES} bytes", key.escape_ascii());
             return Err(Error::new(Code::TooLarge, what).remedy("write large state to a map or to files instead"));
         }
-        // Values on disk are loaded outside the lock, so a step that was applied meanwhile may have mixed two moments.
-        let (applied, has_cold) =
-            (host.rows.replica.applied_now(), host.rows.replica.any_cold(before.iter().map(|(row, _)| &row[..])));
+        // Cold values are loaded outside the lock, so a step that was applied meanwhile may have mixed two moments. The
+        // scan of a replica on disk is of one moment.
+        let (replica, applied) = (&host.rows.replica, host.rows.replica.applied_now());
+        let has_cold = !replica.is_on_disk() && replica.any_cold(before.iter().map(|(row, _)| &row[..]));
         let found = host.scan(&prefix, &prefix, MAX_ROWS).map_err(|error| coded(&error))?;
         if found.len() <= 1 && before.len() <= 1 || !has_cold || host.rows.replica.applied_now() == applied {
             let rows = found.into_iter().map(|(row, value)| (row.slice(prefix.len()..), value)).collect();

@@ -200,7 +200,7 @@ impl Scan {
             self.from = successor(found.last().map_or(&next, |(row, _)| row));
             page.extend(found.into_iter().map(|(row, value)| (row, Some(value))));
         }
-        Ok(page)
+        state.replica.check().map(|()| page)
     }
 
     fn add(&mut self, row: &[u8], value: Option<&Bytes>) -> Result<()> {

@@ -70,11 +70,21 @@ impl Hosting {
         }
         // Look the log up instead of registering it: a retired or unknown replica must not pass for an empty one.
         let old = LogStore::new(parts.log.group(group, from)?);
-        let (key, backend, memory) = (ReplicaKey { group, replica: from }, parts.backend.clone(), parts.memory.clone());
-        let threads = parts.ports.threads.clone();
-        let load = move || ReplicaState::load(key, backend, threads, memory);
-        let state = run_on(&parts.ports.threads, ThreadKind::Backend, load).await??;
-        check_state_complete(old.log(), &state)?;
+        let state = self.load(ReplicaKey { group, replica: from }).await?;
+        let continued = self.continue_as(ReplicaKey { group, replica }, from, &state, (&old, &new)).await;
+        state.close().await;
+        continued
+    }
+
+    async fn continue_as(
+        &self,
+        ReplicaKey { group, replica }: ReplicaKey,
+        from: ReplicaId,
+        state: &Arc<ReplicaState>,
+        (old, new): (&LogStore, &LogStore),
+    ) -> Result<()> {
+        let parts = &self.parts;
+        check_state_complete(old.log(), state)?;
         let Some(last) = old.apply_all(&ReplicaMachine(state.clone())).await? else { return Ok(()) };
         if !state.may_serve() {
             tracing::warn!(%group, from, "the surviving replica had not caught up after a snapshot: its rows are from different points in time");
@@ -83,8 +93,7 @@ impl Hosting {
         let written = state.clone();
         let write = move || written.write_as(ReplicaKey { group, replica }, members);
         run_on(&parts.ports.threads, ThreadKind::Backend, write).await??;
-        new.go_on_behind(&old, last).await?;
-        state.close().await;
+        new.go_on_behind(old, last).await?;
         tracing::warn!(%group, from, replica, index = last.index, "force-recovered a group from the local replica");
         Ok(())
     }

@@ -56,6 +56,11 @@ impl Hosted {
         *self.group.leadership().borrow()
     }
 
+    /// Whether its group has stopped on an error, or its rows cannot be read.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.group.has_stopped() || self.state.check().is_err()
+    }
+
     /// Purges the log up to an index, but never beyond the last durable checkpoint. Only the state knows that
     /// checkpoint: after a restart, the Raft group treats everything replayed from the log as covered by a snapshot.
     ///
@@ -219,11 +224,29 @@ impl Hosting {
         if parts.directory.is_fenced(group, replica) {
             return Err(Error::new(Code::NotReady, REBUILDING));
         }
-        let (key, backend, memory) = (ReplicaKey { group, replica }, parts.backend.clone(), parts.memory.clone());
-        let threads = parts.ports.threads.clone();
+        let key = ReplicaKey { group, replica };
+        let state = self.load(key).await?;
+        let started = self.start_on(key, log, state.clone()).await;
+        if started.is_err() {
+            state.close().await;
+        }
+        started
+    }
+
+    /// The state must be closed before the replica is loaded again, because the keepers may write its files.
+    async fn load(&self, key: ReplicaKey) -> Result<Arc<ReplicaState>> {
+        let (backend, memory) = (self.parts.backend.clone(), self.parts.memory.clone());
+        let threads = self.parts.ports.threads.clone();
         let load = move || ReplicaState::load(key, backend, threads, memory);
-        let state = run_on(&parts.ports.threads, ThreadKind::Backend, load).await??;
+        run_on(&self.parts.ports.threads, ThreadKind::Backend, load).await?
+    }
+
+    async fn start_on(&self, key: ReplicaKey, log: GroupLog, state: Arc<ReplicaState>) -> Result<Hosted> {
+        let (parts, ReplicaKey { group, replica }) = (&self.parts, key);
         check_state_complete(&log, &state)?;
+        if let Some(trees) = parts.memory.store().filter(|trees| trees.had_runs() && !state.is_on_disk()).cloned() {
+            run_on(&parts.ports.threads, ThreadKind::Backend, move || trees.remove_abandoned(key)).await??;
+        }
         if group != GroupId::META {
             state.keep_feed(parts.feeds.feed());
         }
@@ -260,13 +283,13 @@ impl Hosting {
         Ok(Hosted { group: started, state, executor })
     }
 
-    /// Restarts a replica whose Raft group has stopped on an error, such as a full disk.
+    /// Restarts a replica that has stopped on an error, such as a full disk.
     ///
     /// # Errors
     /// As [`Hosting::ensure`].
     pub async fn restart(&self, group: GroupId) -> Result<()> {
         let _change = self.changes.begin(group).await?;
-        let Some(hosted) = self.get(group).filter(|hosted| hosted.group.has_stopped()) else { return Ok(()) };
+        let Some(hosted) = self.get(group).filter(|hosted| hosted.has_stopped()) else { return Ok(()) };
         let replica = hosted.group.replica();
         self.stop(group).await;
         let hosted = Arc::new(self.start(group, replica).await?);
@@ -361,12 +384,15 @@ impl Hosting {
     /// Removes the state of one retired replica; `None` if there is none.
     async fn remove_leftover(&self) -> Result<Option<ReplicaKey>> {
         let (backend, retired) = (self.parts.backend.clone(), self.parts.log.tombstones());
+        let trees = self.parts.memory.store().cloned();
         let work = move || {
             let is_left = |key: &ReplicaKey| retired.binary_search(&(key.group, key.replica)).is_ok();
-            let left = backend.replicas()?.into_iter().find(is_left);
+            let on_disk = trees.as_ref().map_or(Ok(Vec::new()), |trees| trees.replicas())?;
+            let left = backend.replicas()?.into_iter().chain(on_disk).find(is_left);
             if let Some(key) = left {
                 failpoint::reach("replica-before-remove");
                 backend.remove(key)?;
+                trees.map_or(Ok(()), |trees| trees.remove(key))?;
                 failpoint::reach("replica-after-remove");
             }
             Ok(left)

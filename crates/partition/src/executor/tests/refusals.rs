@@ -82,3 +82,18 @@ async fn no_task_is_detached_beside_an_older_member() {
         assert_eq!(*lock(&probe.may_detach), [!has_older_member]);
     }
 }
+
+#[tokio::test]
+async fn a_replica_that_could_not_read_a_row_answers_nothing() {
+    let three = Three::start(ExecutorConfig::default()).await;
+    answer(three.ask(put(1), later()).unwrap()).await.unwrap();
+    let (port, logged) = (three.executor.port().unwrap(), three.group(1).status().last_log);
+    port.rows.fail(&Error::new(Code::CorruptRow, "a damaged block"));
+    assert_eq!(port.confirm().await.unwrap_err().code, Code::NoLeader);
+    for request in [get(), put(2)] {
+        if let Ok(reply) = three.ask(request, Instant::now() + Duration::from_millis(200)) {
+            answer(reply).await.unwrap_err();
+        }
+    }
+    assert_eq!(three.group(1).status().last_log, logged);
+}

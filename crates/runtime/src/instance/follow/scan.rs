@@ -81,7 +81,9 @@ impl Scan {
                 let scope = row.as_deref().and_then(rows::split).map(|(scope, _)| scope);
                 let entry = scope.map(|scope| map_row(Slot(scope.slot), follower.map, scope.key));
                 *self = row.map_or(Scan::Entries(Bytes::new()), Scan::Removed);
-                entry.filter(|row| host.rows.row_len(row).is_none()).map(|row| Entry::of(&row, None)).transpose()
+                let removed = entry.filter(|row| host.rows.row_len(row).is_none());
+                host.rows.replica.check().map_err(unavailable)?;
+                removed.map(|row| Entry::of(&row, None)).transpose()
             }
             Scan::Entries(last) => {
                 let row = row_after(host, last, |slot| map_prefix(Slot(slot), follower.map, &[]));

@@ -126,11 +126,13 @@ pub enum Bug {
     StaleCachedRow,
     /// A run's filter lacks one of its keys.
     FilterMissesRow,
+    /// The first timer is left out when more are loaded from disk.
+    SkipDueTimer,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 59] = [
+    pub const ALL: [Bug; 60] = [
         Bug::SkipFsync,
         Bug::SkipFencing,
         Bug::SkipBatchNumber,
@@ -190,6 +192,7 @@ impl Bug {
         Bug::DropTombstoneEarly,
         Bug::StaleCachedRow,
         Bug::FilterMissesRow,
+        Bug::SkipDueTimer,
     ];
 
     /// Its name on the command line.
@@ -254,6 +257,7 @@ impl Bug {
             Bug::DropTombstoneEarly => "drop-tombstone-early",
             Bug::StaleCachedRow => "stale-cached-row",
             Bug::FilterMissesRow => "filter-misses-row",
+            Bug::SkipDueTimer => "skip-due-timer",
         }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use keystead_base::types::{MapDescriptor, Slot, SlotRange, StoredValue, ValueCodec, affinity_of, slot_of};
 use keystead_partition::{MapDirectory, rows as map_rows};
 use keystead_stream::engine::rows::{self, Table};
-use keystead_stream::engine::{Host, MapCodec, MapValue, Scope, StoredRow};
+use keystead_stream::engine::{Host, MapCodec, MapValue, Scope, StoredRow, TimerIndex};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
@@ -88,6 +88,24 @@ impl Host for ShardHost {
         let entry = self.entry(&self.maps.map(map).ok_or_else(missing)?, key)?;
         let is_live = |entry: &StoredValue| entry.expires_ms == 0 || entry.expires_ms.cast_signed() > self.now.0;
         Ok(entry.filter(is_live).map(|entry| MapValue { codec: map_codec(entry.value.codec), data: entry.value.data }))
+    }
+
+    fn timer_index(&self) -> Option<&dyn TimerIndex> {
+        self.rows.replica.is_on_disk().then_some(self)
+    }
+}
+
+impl TimerIndex for ShardHost {
+    fn window(&self) -> usize {
+        self.rows.memory().timer_window()
+    }
+
+    fn slots(&self) -> RangeInclusive<u16> {
+        self.slots.clone()
+    }
+
+    fn timers_from(&self, position: &[u8], limit: usize) -> Result<Vec<Bytes>> {
+        self.rows.replica.timers_from(position, limit).map_err(unavailable)
     }
 }
 

@@ -169,6 +169,13 @@ impl Memory {
         self.share(KEYS).min(self.evict_above().saturating_mul(4))
     }
 
+    /// How many timers of one domain a stage holds for each shard on disk. With twelve shards, twice that many take
+    /// about a thirtieth of the limit.
+    #[doc(hidden)]
+    pub fn timer_window(&self) -> usize {
+        (self.evict_above() >> 15).clamp(1, 16_384) as usize
+    }
+
     /// Whether the keys in RAM, with this many more bytes of them, call for a move to disk.
     pub(super) fn has_too_many_keys(&self, more: usize) -> bool {
         let keys = self.replicas().iter().fold(more, |sum, state| sum.saturating_add(state.key_bytes()));

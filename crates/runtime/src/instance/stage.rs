@@ -93,6 +93,7 @@ impl RunningStage {
         let watermark = if self.input.front().is_some_and(is_inherited) { Timestamp::MIN } else { watermark };
         let (mut limit, mut poison, no_input) = (self.limit, None, VecDeque::new());
         let began = Instant::now();
+        self.stage.fit_timers(host)?;
         let (pass, mut writes, late) = loop {
             let plan = Plan {
                 input: if takes_input { &self.input } else { &no_input },

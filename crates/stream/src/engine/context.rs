@@ -8,6 +8,7 @@ use super::timers::{TimeDomain, Timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
 use bytes::Bytes;
+use std::ops::RangeInclusive;
 
 /// The largest value of one state row.
 const MAX_VALUE_BYTES: usize = 1 << 20;
@@ -41,6 +42,25 @@ pub trait Host: Send + Sync {
 
     /// A committed entry of a replicated map, or of a map whose key is in this partition.
     fn lookup(&self, map: &str, key: &[u8]) -> Result<Option<MapValue>>;
+
+    /// Its timers by time, if a stage should not hold them all. Once it has that index, it keeps it.
+    #[doc(hidden)]
+    fn timer_index(&self) -> Option<&dyn TimerIndex> {
+        None
+    }
+}
+
+/// The committed timers of keys, by [`rows::timer_order`]. It may have those of other shards too.
+#[doc(hidden)]
+pub trait TimerIndex {
+    /// About how many timers of a domain a stage should hold.
+    fn window(&self) -> usize;
+
+    /// The slots of this shard.
+    fn slots(&self) -> RangeInclusive<u16>;
+
+    /// At most `limit` rows from a position (inclusive) on that have its id and domain.
+    fn timers_from(&self, position: &[u8], limit: usize) -> Result<Vec<Bytes>>;
 }
 
 /// What an operator can reach during a step.

@@ -32,6 +32,8 @@ pub use budget::Budget;
 pub use cache::{Cache, Named, StateCodec};
 #[doc(hidden)]
 pub use cancellation::{CancelOnDrop, Cancellation};
+#[doc(hidden)]
+pub use context::TimerIndex;
 pub use context::{Context, Host, MapValue, StateId, StoredRow};
 pub use dataflow::{Code, Dataflow, Factory, JsonKeys, StateView};
 #[doc(hidden)]

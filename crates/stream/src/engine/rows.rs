@@ -70,6 +70,31 @@ pub fn split(row: &[u8]) -> Option<(Scope<'_>, &[u8])> {
     Some((Scope { slot: u16::from_be_bytes([head[0], head[1]]), key }, rest))
 }
 
+/// The domain and time of a timer's row; `None` for any other row.
+#[inline]
+pub(super) fn timer_of(row: &[u8]) -> Option<(u8, i64)> {
+    row.get(2).filter(|table| **table == Table::Timer as u8)?;
+    let (domain, rest) = split(row)?.1.split_first()?;
+    Some((*domain, i64::from_be_bytes(*rest.first_chunk()?)))
+}
+
+/// A key that sorts timers by id, domain, time and row. It ends with the row, after [`TIMER_ORDER_HEAD`] bytes.
+pub(super) fn timer_position(id: u32, domain: u8, time: i64, row: &[u8]) -> Vec<u8> {
+    [&id.to_be_bytes()[..], &[domain], &(time.cast_unsigned() ^ (1 << 63)).to_be_bytes(), row].concat()
+}
+
+/// The length of what precedes the row in a key of [`timer_order`]. The first five bytes are the id and the domain.
+#[doc(hidden)]
+pub const TIMER_ORDER_HEAD: usize = 13;
+
+/// The key of a timer's row in an index by time; `None` for any other row. It is persisted.
+#[doc(hidden)]
+#[inline]
+pub fn timer_order(row: &[u8]) -> Option<Vec<u8>> {
+    let (domain, time) = timer_of(row)?;
+    Some(timer_position(id_of(row)?, domain, time, row))
+}
+
 /// The order of bytes, eight at a time. For short keys, a call of `memcmp` costs more than the comparison.
 #[doc(hidden)]
 #[inline]

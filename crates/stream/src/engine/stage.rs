@@ -73,6 +73,13 @@ impl Stage {
         })
     }
 
+    /// Between steps: loads the next timers, or lets go of the latest, if the host has a [`super::TimerIndex`]. Without
+    /// this call, such a stage has timers that are due but cannot be popped.
+    #[doc(hidden)]
+    pub fn fit_timers(&mut self, host: &dyn Host) -> Result<()> {
+        self.timers.fit(host)
+    }
+
     #[inline]
     fn call(
         &mut self,

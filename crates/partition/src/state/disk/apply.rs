@@ -8,7 +8,7 @@ use super::super::State;
 use super::super::cells::{Before, Found};
 use super::super::replica::ReplicaState;
 use super::read::{Lookup, describe};
-use super::{expiry_key, is_kept, kept_key};
+use super::{expiry_key, is_kept, kept_key, timer_key};
 use crate::entry::{PartitionEntry, Steps};
 use bytes::Bytes;
 use keystead_base::clock::{ThreadKind, run_on};
@@ -63,6 +63,11 @@ impl State {
         self.captures.note(row, value);
         disk.tree.write(row, value, before.map(|before| before.len));
         let after = describe(row, value);
+        if before.is_some() != after.is_some()
+            && let Some(key) = timer_key(row)
+        {
+            disk.tree.write(&key, value.map(|_| &[][..]), before.map(|_| 0));
+        }
         let [old_ms, new_ms] = [before, after].map(|it| it.map(|it| it.expires_ms).filter(|ms| *ms != 0));
         if old_ms != new_ms {
             old_ms.inspect(|ms| disk.tree.write(&expiry_key(*ms, row), None, Some(0)));

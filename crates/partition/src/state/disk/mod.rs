@@ -7,6 +7,7 @@
 //! |---|---|
 //! | a slot's row | its value |
 //! | 0xE0, an expiry time (8, big-endian), the row | nothing |
+//! | 0xE1, a timer's id (4), domain (1) and time (8, big-endian, with the sign bit inverted), its row | nothing |
 //! | 0xF0, a kept row | its value |
 //!
 //! *Kept* rows also stay in the replica's table in RAM: those of shards and the partition, and deduplication records.
@@ -33,6 +34,7 @@ use keystead_lsm::Tree;
 use std::sync::atomic::Ordering::SeqCst;
 
 const EXPIRY: u8 = 0xE0;
+const TIMERS: u8 = 0xE1;
 const KEPT: u8 = 0xF0;
 
 /// The part of a state that is on disk.
@@ -56,6 +58,11 @@ fn kept_key(row: &[u8]) -> Vec<u8> {
 
 fn expiry_key(expires_ms: u64, row: &[u8]) -> Vec<u8> {
     [&[EXPIRY][..], &expires_ms.to_be_bytes(), row].concat()
+}
+
+/// `None` unless the row is a timer's.
+fn timer_key(row: &[u8]) -> Option<Vec<u8>> {
+    keystead_stream::engine::rows::timer_order(row).map(|order| [&[TIMERS], &order[..]].concat())
 }
 
 impl State {
@@ -90,7 +97,7 @@ impl ReplicaState {
         }
     }
 
-    /// Fails for good once rows on disk could not be read. Methods that cannot return an error then report no row, so
+    /// Fails permanently once rows on disk could not be read. Methods that cannot return an error then report no row, so
     /// call this before acting on what they returned. The replica applies no further entry, and its peer restarts it.
     ///
     /// # Errors

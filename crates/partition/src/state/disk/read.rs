@@ -6,11 +6,13 @@ use super::super::cells::Before;
 use super::super::expiry::is_expired;
 use super::super::indexes::Indexes;
 use super::super::replica::ReplicaState;
-use super::{EXPIRY, OnDisk, expiry_key};
+use super::{EXPIRY, OnDisk, TIMERS, expiry_key};
 use crate::rows;
 use bytes::{Buf, Bytes};
-use keystead_base::error::Result;
+use keystead_base::error::{Error, Result};
+use keystead_base::planted::{Bug, planted};
 use keystead_lsm::{Limit, Range, Reader, Scan};
+use keystead_stream::engine::rows::TIMER_ORDER_HEAD;
 use std::ops::Bound;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -152,6 +154,20 @@ impl ReplicaState {
             self.report(&mut state);
         }
         Ok(found)
+    }
+
+    /// The rows of a stage's timers in one domain, by time. See `keystead_stream::engine::TimerIndex`.
+    ///
+    /// # Errors
+    /// If the replica is not on disk, or cannot be read.
+    #[doc(hidden)]
+    pub fn timers_from(&self, position: &[u8], limit: usize) -> Result<Vec<Bytes>> {
+        let from = [&[TIMERS], position].concat();
+        let range = with_prefix(&from[..from.len().min(6)], Bound::Included(&from));
+        let scan = self.read().disk.as_ref().map(|disk| disk.tree.scan(range, Limit::rows(limit)));
+        let scan = scan.ok_or_else(|| Error::internal("a replica in RAM has no index of timers"))?;
+        let found = self.run_scan(Some(scan))?.into_iter().skip(planted(Bug::SkipDueTimer).into());
+        Ok(found.map(|(key, _)| key.slice(1 + TIMER_ORDER_HEAD..)).collect())
     }
 
     pub(in crate::state) fn expired_on_disk(&self, now_ms: u64, limit: usize) -> Result<Vec<Bytes>> {

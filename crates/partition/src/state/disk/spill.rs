@@ -6,7 +6,7 @@ use super::super::checkpoint::{FuzzyScan, Position};
 use super::super::indexes::Indexes;
 use super::super::replica::ReplicaState;
 use super::super::{State, StateBuilder};
-use super::{OnDisk, expiry_key, is_kept, kept_key};
+use super::{OnDisk, expiry_key, is_kept, kept_key, timer_key};
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
@@ -47,6 +47,9 @@ impl<'a> TreeBuilder<'a> {
         if expires_ms != 0 {
             self.expiring += 1;
             self.loader.insert(&expiry_key(expires_ms, row), &[])?;
+        }
+        if let Some(key) = timer_key(row) {
+            self.loader.insert(&key, &[])?;
         }
         self.loader.push(row, value)
     }

@@ -54,6 +54,13 @@ fn row(number: u8) -> Bytes {
         ]
         .concat()
         .into(),
+        7 => {
+            let scope = keystead_stream::engine::Scope { slot: slot.0, key: b"k" };
+            let sub = [&[0][..], &(20 - i64::from(number)).to_be_bytes()].concat();
+            keystead_stream::engine::rows::key(keystead_stream::engine::rows::Table::Timer, 8, scope, &sub)
+                .to_vec()
+                .into()
+        }
         map => rows::map_row(slot, MapId(u32::from(map % 2)), &[number]),
     }
 }
@@ -132,6 +139,11 @@ impl Harness {
         assert_eq!(state.answers().unwrap().len() as u64, size(2, 0).entries);
         let of_map = Vec::from_iter(all.keys().filter(|row| row.starts_with(&[0, 1, 1])).rev().take(2).cloned());
         assert_eq!(state.between(&[0, 1, 1], &[0, 1, 2], true, 2), of_map);
+
+        if state.is_on_disk() {
+            let timers = Vec::from_iter([39, 31, 23, 15, 7].map(row).into_iter().filter(|row| all.contains_key(row)));
+            assert_eq!(state.timers_from(&[0, 0, 0, 8, 0], 9).unwrap(), timers);
+        }
 
         let entries = all.iter().filter(|(row, _)| row[2] == 1);
         let times = entries.map(|(row, value)| (StoredValue::decode(value).unwrap().expires_ms, row.clone()));

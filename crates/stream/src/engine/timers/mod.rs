@@ -1,14 +1,23 @@
 //! The timers of one stage in one partition: an index in memory over their rows, and the changes of the current step.
+//!
+//! If the host has a [`TimerIndex`], memory holds only the timers before a *horizon*. Later ones are written and deleted
+//! without knowing whether they exist. A step that reaches the horizon ends there, and the next one loads more.
 
-use super::context::Host;
+#[cfg(test)]
+mod tests;
+
+use super::context::{Host, TimerIndex};
 use super::record::Scope;
 use super::rows::{self, Ordered, RowKey, Table, Writes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 /// Rows that are loaded at a time when the index is built.
 const PAGE: usize = 4_096;
+/// Pages of a [`TimerIndex`] that are read before a step, at most. They may hold only other shards' timers.
+const MAX_PAGES: usize = 32;
 /// What a timer takes in the index, with the tree's overhead and a short key.
 const BYTES_PER_TIMER: usize = 96;
 
@@ -21,6 +30,8 @@ pub enum TimeDomain {
     /// The clock of the peer that leads the partition.
     Processing = 1,
 }
+
+const DOMAINS: [TimeDomain; 2] = [TimeDomain::Event, TimeDomain::Processing];
 
 /// A timer. Timers are ordered by domain, then by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,14 +54,26 @@ impl Timer {
         rows::split(&self.row.0).and_then(|(_, sub)| sub.get(9..)).unwrap_or_default()
     }
 
-    fn from_row(row: &[u8]) -> Option<Timer> {
-        let (domain, rest) = rows::split(row)?.1.split_first()?;
-        let domain = *[TimeDomain::Event, TimeDomain::Processing].get(usize::from(*domain))?;
-        Some(Timer {
-            domain,
-            time: Timestamp(i64::from_be_bytes(*rest.first_chunk()?)),
-            row: Ordered(RowKey::from_slice(row)),
-        })
+    fn from_row(row: &[u8]) -> Result<Timer> {
+        let parse = || {
+            let (domain, time) = rows::timer_of(row)?;
+            Some(Timer::at(*DOMAINS.get(usize::from(domain))?, Timestamp(time), row))
+        };
+        parse().ok_or_else(|| Error::new(ErrorKind::Fatal, "a timer is damaged"))
+    }
+
+    /// With only the start of a row, it is a position among timers.
+    fn at(domain: TimeDomain, time: Timestamp, row: &[u8]) -> Timer {
+        Timer { domain, time, row: Ordered(RowKey::from_slice(row)) }
+    }
+
+    /// The first position from this one on that is not among the timers of other slots.
+    fn skip_to(self, slots: &RangeInclusive<u16>) -> Timer {
+        match self.scope().slot {
+            slot if slot < *slots.start() => Timer::at(self.domain, self.time, &slots.start().to_be_bytes()),
+            slot if slot > *slots.end() => Timer::at(self.domain, self.time, &Scope::OPERATOR.slot.to_be_bytes()),
+            _ => self,
+        }
     }
 }
 
@@ -61,13 +84,58 @@ struct Queue {
     added: BTreeSet<Timer>,
     /// The committed timers that this step has deleted or fired. They may also have been added again.
     removed: Vec<Timer>,
+    /// `committed` has no timer from here on, although there may be rows.
+    horizon: Option<Timer>,
     /// The times of the first committed and the first added timer, which are asked for at every record.
     first: [Option<Timestamp>; 2],
 }
 
 impl Queue {
     fn refresh(&mut self) {
-        self.first = [&self.committed, &self.added].map(|timers| timers.first().map(|timer| timer.time));
+        let committed = self.committed.first().or(self.horizon.as_ref());
+        self.first = [committed, self.added.first()].map(|timer| timer.map(|timer| timer.time));
+    }
+
+    #[inline]
+    fn is_beyond(&self, timer: &Timer) -> bool {
+        self.horizon.as_ref().is_some_and(|horizon| timer >= horizon)
+    }
+
+    /// Counts these as committed.
+    fn admit(&mut self, timers: impl IntoIterator<Item = Timer>) {
+        let horizon = self.horizon.as_ref();
+        self.committed.extend(timers.into_iter().filter(|timer| horizon.is_none_or(|horizon| timer < horizon)));
+        self.refresh();
+    }
+
+    fn trim(&mut self, window: usize) {
+        if self.committed.len() > 2 * window {
+            let mut all = std::mem::take(&mut self.committed).into_iter();
+            self.committed = all.by_ref().take(window).collect();
+            self.horizon = all.next();
+        }
+    }
+
+    /// Moves the horizon on, once every timer before it is gone. An error changes nothing.
+    fn refill(&mut self, host: &dyn Host, index: &dyn TimerIndex, id: u32) -> Result<()> {
+        let Some(start) = self.horizon.as_ref().filter(|_| self.committed.is_empty()) else { return Ok(()) };
+        let (window, slots) = (index.window(), index.slots());
+        let (mut found, mut next) = (Vec::new(), Some(start.clone()));
+        for _ in 0..MAX_PAGES {
+            let Some(from) = next.as_ref().filter(|_| found.len() < window) else { break };
+            let position = rows::timer_position(id, from.domain as u8, from.time.0, &from.row.0);
+            let page = index.timers_from(&position, window + 1)?;
+            let mut page = page.iter().map(|row| Timer::from_row(row)).collect::<Result<Vec<_>>>()?;
+            next = (page.len() > window).then(|| page.pop()).flatten().map(|last| last.skip_to(&slots));
+            found.extend(page.into_iter().filter(|timer| slots.contains(&timer.scope().slot)));
+        }
+        let of_operator = rows::prefix(Scope::OPERATOR.slot, Table::Timer, id);
+        for (row, _) in host.scan(&of_operator, &of_operator, usize::MAX)? {
+            found.extend(Some(Timer::from_row(&row)?).filter(|timer| timer.domain == start.domain && timer >= start));
+        }
+        self.horizon = next;
+        self.admit(found);
+        Ok(())
     }
 }
 
@@ -79,12 +147,17 @@ pub(super) struct Timers {
 
 impl Timers {
     pub(super) fn load(host: &dyn Host, id: u32) -> Result<Self> {
+        if host.timer_index().is_some() {
+            let unread = |domain| Queue { horizon: Some(Timer::at(domain, Timestamp::MIN, &[])), ..Queue::default() };
+            let mut timers = Timers { id, queues: DOMAINS.map(unread) };
+            return timers.fit(host).map(|()| timers);
+        }
         let mut found = [Vec::new(), Vec::new()];
         let mut after = None;
         loop {
             let mut page = host.scan_slots(Table::Timer, id, after.as_deref(), PAGE)?;
             for (row, _) in &page {
-                let timer = Timer::from_row(row).ok_or_else(|| Error::new(ErrorKind::Fatal, "a timer is damaged"))?;
+                let timer = Timer::from_row(row)?;
                 found[timer.domain as usize].push(timer);
             }
             if page.len() < PAGE {
@@ -94,6 +167,15 @@ impl Timers {
             }
             after = page.pop().map(|(row, _)| row);
         }
+    }
+
+    /// The host must have the rows of all earlier steps.
+    pub(super) fn fit(&mut self, host: &dyn Host) -> Result<()> {
+        let Some(index) = host.timer_index() else { return Ok(()) };
+        self.queues.iter_mut().try_for_each(|queue| {
+            queue.trim(index.window());
+            queue.refill(host, index, self.id)
+        })
     }
 
     fn timer(&self, domain: TimeDomain, scope: Scope<'_>, time: Timestamp, tag: &[u8]) -> Timer {
@@ -116,13 +198,16 @@ impl Timers {
 
     pub(super) fn delete(&mut self, domain: TimeDomain, scope: Scope<'_>, time: Timestamp, tag: &[u8]) {
         let (timer, queue) = (self.timer(domain, scope, time, tag), &mut self.queues[domain as usize]);
-        if !queue.added.remove(&timer) {
+        let was_added = queue.added.remove(&timer);
+        if queue.is_beyond(&timer) {
+            queue.removed.push(timer);
+        } else if !was_added {
             queue.removed.extend(queue.committed.take(&timer));
         }
         queue.refresh();
     }
 
-    /// When the earliest timer of a domain is due.
+    /// When the earliest timer of a domain is due. At the horizon, that may be too early.
     #[inline]
     pub(super) fn next(&self, domain: TimeDomain) -> Option<Timestamp> {
         match self.queues[domain as usize].first {
@@ -131,13 +216,15 @@ impl Timers {
         }
     }
 
+    /// `None` also at the horizon.
     pub(super) fn pop(&mut self, domain: TimeDomain) -> Option<Timer> {
         let queue = &mut self.queues[domain as usize];
         let timer = match queue.committed.first() {
             Some(first) if queue.added.first().is_none_or(|added| first < added) => {
-                queue.removed.push(Timer { row: Ordered(RowKey::from_slice(&first.row.0)), ..*first });
+                queue.removed.push(Timer::at(domain, first.time, &first.row.0));
                 queue.committed.pop_first()
             }
+            _ if queue.added.first().is_some_and(|added| queue.is_beyond(added)) => None,
             _ => queue.added.pop_first(),
         };
         queue.refresh();
@@ -154,16 +241,16 @@ impl Timers {
     pub(super) fn keep_changes(&mut self) {
         for queue in &mut self.queues {
             queue.removed = Vec::new();
-            queue.committed.extend(std::mem::take(&mut queue.added));
-            queue.refresh();
+            let added = std::mem::take(&mut queue.added);
+            queue.admit(added);
         }
     }
 
     pub(super) fn undo_changes(&mut self) {
         for queue in &mut self.queues {
             queue.added.clear();
-            queue.committed.extend(std::mem::take(&mut queue.removed));
-            queue.refresh();
+            let removed = std::mem::take(&mut queue.removed);
+            queue.admit(removed);
         }
     }
 

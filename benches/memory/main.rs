@@ -175,7 +175,7 @@ async fn run(options: &Options, dir: &Path) -> Done<BTreeMap<&'static str, f64>>
     figures.insert("rss_high_water_bytes", largest(&peers, "VmHWM") as f64);
     drop(sampler);
     let disk = |below: &str| disk_bytes(&peers[0].data.join(below)) as f64;
-    figures.insert("disk_state_bytes", disk("state"));
+    figures.insert("disk_state_bytes", disk("state") + disk("trees"));
     figures.insert("disk_log_bytes", disk("log"));
     if options.what == "entries" {
         // Rewrite until the logs are long enough to trigger checkpoints and be purged.
@@ -183,7 +183,7 @@ async fn run(options: &Options, dir: &Path) -> Done<BTreeMap<&'static str, f64>>
             history.load().await?;
         }
         figures.insert("rss_rewritten_bytes", largest(&peers, "VmRSS") as f64);
-        figures.insert("disk_state_rewritten_bytes", disk("state"));
+        figures.insert("disk_state_rewritten_bytes", disk("state") + disk("trees"));
         figures.insert("disk_log_rewritten_bytes", disk("log"));
     }
     for (figure, metric) in [
@@ -191,6 +191,8 @@ async fn run(options: &Options, dir: &Path) -> Done<BTreeMap<&'static str, f64>>
         ("cold_rows", "keystead_rows_cold"),
         ("cold_reads", "keystead_memory_cold_reads_total"),
         ("cold_reads_unforeseen", "keystead_memory_cold_reads_unforeseen_total"),
+        ("flushed_bytes", "keystead_on_disk_flushed_bytes_total"),
+        ("merged_bytes", "keystead_on_disk_merged_bytes_total"),
         ("stalls", "keystead_memory_stalls_total"),
     ] {
         figures.insert(figure, peers[0].metric(metric).unwrap_or(0) as f64);

@@ -173,8 +173,9 @@ async fn words_of_a_watched_directory_are_counted_across_a_pause() {
     assert_eq!(shell.text("pipeline state word-count counts tea"), "3\n");
 }
 
-/// The benchmark's checksum by a plain loop; a bucket width of `None` is the running sum.
-fn checksum(events: u64, users: i64, bucket_ms: Option<u64>) -> String {
+/// The benchmark's checksum by a plain loop. Each event draws one of the numbers of `users`; a bucket width of `None`
+/// is the running sum.
+fn checksum(events: u64, users: &[i64], bucket_ms: Option<u64>) -> String {
     let mix = |z: u64| {
         let z = z.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -185,6 +186,7 @@ fn checksum(events: u64, users: i64, bucket_ms: Option<u64>) -> String {
     let mut history = BTreeMap::<u64, Vec<(u64, u64)>>::new();
     let mut checksum = 0_u64;
     for index in 0..events {
+        let users = users[(mix(mix(index)) % users.len() as u64) as usize];
         let user = (mix(index) as i64).rem_euclid(users) as u64;
         let time = 1_600_000_000_000 + index * 30 * DAY / events;
         let own = history.entry(user).or_default();
@@ -216,10 +218,13 @@ async fn the_benchmark_has_the_checksum_of_a_plain_loop_and_leaves_nothing_behin
     let (_peers, shell) = grid(1, dir.path()).await;
     for (option, bucket_ms) in [("", Some(86_400_000)), (" --total hourly", Some(3_600_000)), (" --total sum", None)] {
         let shown = shell.json(&format!("bench --load pipeline --ops 20000 --keys 300{option}"));
-        assert_eq!(shown["checksum"], checksum(20_000, 300, bucket_ms), "{shown}");
+        assert_eq!(shown["checksum"], checksum(20_000, &[300], bucket_ms), "{shown}");
         assert_eq!((&shown["ops"], &shown["latency_samples"]), (&json!(20_000), &json!(5)), "{shown}");
         assert!(shown["ops_per_second"].is_number() && shown["p99_us"].is_number(), "{shown}");
     }
+
+    let skewed = shell.json("bench --load pipeline --ops 2000 --keys 20 --total sum --skewed");
+    assert_eq!(skewed["checksum"], checksum(2_000, &[20, 10, 5, 2, 1], None), "{skewed}");
 
     let endless = shell.spawn("bench --load pipeline --ops 1000000000 --rate 1000");
     until("the launch", async || !shell.pipelines().is_empty()).await;

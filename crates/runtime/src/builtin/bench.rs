@@ -1,7 +1,8 @@
 //! The kind `bench`: each user's total at every one of a fixed series of generated events.
 //!
 //! Event `i` of `n` has `h = mix(i)`, the user `h mod users` (signed, rounded down), the amount `(h >> 40) mod 10000`
-//! and the time `1,600,000,000,000 ms + i * 30 days / n`.
+//! and the time `1,600,000,000,000 ms + i * 30 days / n`. With `skewed`, `users` is first halved `mix(h) mod (1 + log2 users)`
+//! times.
 
 use keystead_base::clock::{SystemClock, WallClock};
 use keystead_stream::{DAY, Error, Generator, HOUR, NoWatermarks, Pipeline, Subscription, Timestamp, sum};
@@ -27,6 +28,8 @@ pub(super) struct Arguments {
     users: u32,
     #[serde(default)]
     total: Total,
+    #[serde(default)]
+    skewed: bool,
     /// Events per second; by default as many as possible.
     rate: Option<u64>,
 }
@@ -52,12 +55,13 @@ pub(super) fn mix(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-pub(super) fn define(p: &Pipeline, Arguments { events, users, total, rate }: Arguments) {
+pub(super) fn define(p: &Pipeline, Arguments { events, users, total, skewed, rate }: Arguments) {
     if users == 0 || !(1..=MAX_EVENTS).contains(&events) {
         return p.refuse(Error::failed(format!("the benchmark needs at least one user, and 1 to {MAX_EVENTS} events")));
     }
     let generate = move |index: u64| -> (Event, Timestamp) {
         let hash = mix(index);
+        let users = if skewed { users >> (mix(hash) % u64::from(1 + users.ilog2())) } else { users };
         let user = hash.cast_signed().rem_euclid(users.into()).cast_unsigned();
         // A replay reads the clock again. That is harmless: neither routing nor totals depend on it.
         let created = if index.is_multiple_of(SAMPLE_EVERY) { SystemClock.unix_ms() } else { 0 };

@@ -34,6 +34,9 @@ pub(crate) struct LoadArgs {
     /// The pipeline's total per user: 7 daily buckets, 168 hourly buckets, or one running sum
     #[arg(long, value_parser = ["daily", "hourly", "sum"], default_value = DEFAULT_TOTAL)]
     pub(crate) total: String,
+    /// Give the pipeline's users a Zipf-like share of the events, instead of an equal one
+    #[arg(long)]
+    pub(crate) skewed: bool,
     /// Start this many operations or events per second, to measure latency below saturation or refusals beyond it
     #[arg(long, value_name = "EVENTS", conflicts_with = "concurrency", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
@@ -44,7 +47,13 @@ pub(crate) struct LoadArgs {
 
 impl Default for LoadArgs {
     fn default() -> Self {
-        LoadArgs { load: Kind::Map, total: DEFAULT_TOTAL.to_owned(), rate: None, buckets: DEFAULT_BUCKETS }
+        LoadArgs {
+            load: Kind::Map,
+            total: DEFAULT_TOTAL.to_owned(),
+            skewed: false,
+            rate: None,
+            buckets: DEFAULT_BUCKETS,
+        }
     }
 }
 
@@ -57,7 +66,7 @@ const ONLY_FOR: [(&[&str], &[Kind], &str); 4] = [
         &[Kind::Map, Kind::Task, Kind::Transfer, Kind::Increments],
         "map and --load task, transfer or increments",
     ),
-    (&["total"], &[Kind::Pipeline], "pipeline"),
+    (&["total", "skewed"], &[Kind::Pipeline], "pipeline"),
 ];
 
 impl LoadArgs {

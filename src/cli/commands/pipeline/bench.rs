@@ -22,7 +22,11 @@ const SILENCE: Duration = Duration::from_secs(2);
 pub(crate) async fn bench(pipelines: &Pipelines, args: &BenchArgs, load: &LoadArgs, out: Out<'_>) -> Result<()> {
     let mut signals = Signals::new()?;
     let name = format!("bench-{:08x}", SystemRandom.next_u64() as u32);
-    let arguments = json!({ "events": args.ops, "users": args.keys, "total": load.total, "rate": load.rate });
+    let mut arguments = json!({ "events": args.ops, "users": args.keys, "total": load.total, "rate": load.rate });
+    // Earlier releases refuse the field.
+    if load.skewed {
+        arguments["skewed"] = true.into();
+    }
     let pipeline = pipelines.get(&name);
     let measured = match pipelines.launch_as(&name, "bench", &arguments).await {
         Ok(_) => tokio::select! {

@@ -164,10 +164,12 @@ impl ReplicaState {
     pub fn timers_from(&self, position: &[u8], limit: usize) -> Result<Vec<Bytes>> {
         let from = [&[TIMERS], position].concat();
         let range = with_prefix(&from[..from.len().min(6)], Bound::Included(&from));
-        let scan = self.read().disk.as_ref().map(|disk| disk.tree.scan(range, Limit::rows(limit)));
+        let skipped = usize::from(planted(Bug::SkipDueTimer));
+        let scan = self.read().disk.as_ref().map(|disk| disk.tree.scan(range, Limit::rows(limit + skipped)));
         let scan = scan.ok_or_else(|| Error::internal("a replica in RAM has no index of timers"))?;
-        let found = self.run_scan(Some(scan))?.into_iter().skip(planted(Bug::SkipDueTimer).into());
-        Ok(found.map(|(key, _)| key.slice(1 + TIMER_ORDER_HEAD..)).collect())
+        // The next scan starts further on, so a gap would only displace those of queues.
+        let (found, _gap) = scan.run().inspect_err(|error| self.fail(error))?;
+        Ok(found.into_iter().skip(skipped).map(|(key, _)| key.slice(1 + TIMER_ORDER_HEAD..)).collect())
     }
 
     pub(in crate::state) fn expired_on_disk(&self, now_ms: u64, limit: usize) -> Result<Vec<Bytes>> {

@@ -1,7 +1,7 @@
 //! The timers of one stage in one partition: an index in memory over their rows, and the changes of the current step.
 //!
-//! If the host has a [`TimerIndex`], memory holds only the timers before a *horizon*. Later ones are written and deleted
-//! without knowing whether they exist. A step that reaches the horizon ends there, and the next one loads more.
+//! If the host has a [`TimerIndex`], memory holds the timers of keys only before a *horizon*. Later ones are written and
+//! deleted without knowing whether they exist. A step that reaches the horizon ends there, and the next one loads more.
 
 #[cfg(test)]
 mod tests;
@@ -67,6 +67,10 @@ impl Timer {
         Timer { domain, time, row: Ordered(RowKey::from_slice(row)) }
     }
 
+    fn is_unkeyed(&self) -> bool {
+        self.scope().slot == Scope::OPERATOR.slot
+    }
+
     /// The first position from this one on that is not among the timers of other slots.
     fn skip_to(self, slots: &RangeInclusive<u16>) -> Timer {
         match self.scope().slot {
@@ -86,6 +90,8 @@ struct Queue {
     removed: Vec<Timer>,
     /// `committed` has no timer from here on, although there may be rows.
     horizon: Option<Timer>,
+    /// The committed timers without a key from the horizon on. The index has only those of keys.
+    unkeyed: BTreeSet<Timer>,
     /// The times of the first committed and the first added timer, which are asked for at every record.
     first: [Option<Timestamp>; 2],
 }
@@ -103,21 +109,27 @@ impl Queue {
 
     /// Counts these as committed.
     fn admit(&mut self, timers: impl IntoIterator<Item = Timer>) {
-        let horizon = self.horizon.as_ref();
-        self.committed.extend(timers.into_iter().filter(|timer| horizon.is_none_or(|horizon| timer < horizon)));
+        for timer in timers {
+            if !self.is_beyond(&timer) {
+                self.committed.insert(timer);
+            } else if timer.is_unkeyed() {
+                self.unkeyed.insert(timer);
+            }
+        }
         self.refresh();
     }
 
     fn trim(&mut self, window: usize) {
         if self.committed.len() > 2 * window {
-            let mut all = std::mem::take(&mut self.committed).into_iter();
+            let mut all = std::mem::take(&mut self.committed).into_iter().peekable();
             self.committed = all.by_ref().take(window).collect();
-            self.horizon = all.next();
+            self.horizon = all.peek().cloned();
+            self.unkeyed.extend(all.filter(Timer::is_unkeyed));
         }
     }
 
     /// Moves the horizon on, once every timer before it is gone. An error changes nothing.
-    fn refill(&mut self, host: &dyn Host, index: &dyn TimerIndex, id: u32) -> Result<()> {
+    fn refill(&mut self, index: &dyn TimerIndex, id: u32) -> Result<()> {
         let Some(start) = self.horizon.as_ref().filter(|_| self.committed.is_empty()) else { return Ok(()) };
         let (window, slots) = (index.window(), index.slots());
         let (mut found, mut next) = (Vec::new(), Some(start.clone()));
@@ -129,11 +141,8 @@ impl Queue {
             next = (page.len() > window).then(|| page.pop()).flatten().map(|last| last.skip_to(&slots));
             found.extend(page.into_iter().filter(|timer| slots.contains(&timer.scope().slot)));
         }
-        let of_operator = rows::prefix(Scope::OPERATOR.slot, Table::Timer, id);
-        for (row, _) in host.scan(&of_operator, &of_operator, usize::MAX)? {
-            found.extend(Some(Timer::from_row(&row)?).filter(|timer| timer.domain == start.domain && timer >= start));
-        }
-        self.horizon = next;
+        found.extend(std::iter::from_fn(|| self.unkeyed.pop_first()).take(window));
+        self.horizon = next.into_iter().chain(self.unkeyed.first().cloned()).min();
         self.admit(found);
         Ok(())
     }
@@ -150,6 +159,11 @@ impl Timers {
         if host.timer_index().is_some() {
             let unread = |domain| Queue { horizon: Some(Timer::at(domain, Timestamp::MIN, &[])), ..Queue::default() };
             let mut timers = Timers { id, queues: DOMAINS.map(unread) };
+            let of_operator = rows::prefix(Scope::OPERATOR.slot, Table::Timer, id);
+            for (row, _) in host.scan(&of_operator, &of_operator, usize::MAX)? {
+                let timer = Timer::from_row(&row)?;
+                timers.queues[timer.domain as usize].unkeyed.insert(timer);
+            }
             return timers.fit(host).map(|()| timers);
         }
         let mut found = [Vec::new(), Vec::new()];
@@ -174,7 +188,7 @@ impl Timers {
         let Some(index) = host.timer_index() else { return Ok(()) };
         self.queues.iter_mut().try_for_each(|queue| {
             queue.trim(index.window());
-            queue.refill(host, index, self.id)
+            queue.refill(index, self.id)
         })
     }
 
@@ -200,7 +214,7 @@ impl Timers {
         let (timer, queue) = (self.timer(domain, scope, time, tag), &mut self.queues[domain as usize]);
         let was_added = queue.added.remove(&timer);
         if queue.is_beyond(&timer) {
-            queue.removed.push(timer);
+            queue.removed.extend(if timer.is_unkeyed() { queue.unkeyed.take(&timer) } else { Some(timer) });
         } else if !was_added {
             queue.removed.extend(queue.committed.take(&timer));
         }
@@ -255,6 +269,7 @@ impl Timers {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.queues.iter().map(|queue| queue.committed.len() + queue.added.len()).sum::<usize>() * BYTES_PER_TIMER
+        let held = |queue: &Queue| queue.committed.len() + queue.added.len() + queue.unkeyed.len();
+        self.queues.iter().map(held).sum::<usize>() * BYTES_PER_TIMER
     }
 }

@@ -4,6 +4,7 @@ use super::*;
 use crate::engine::{MapValue, MemoryHost, StoredRow};
 use bytes::Bytes;
 use proptest::prelude::*;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const ID: u32 = 7;
 const WINDOW: usize = 2;
@@ -15,6 +16,7 @@ struct Indexed {
     own: MemoryHost,
     of_others: Vec<Bytes>,
     has_index: bool,
+    scans: AtomicUsize,
 }
 
 impl Host for Indexed {
@@ -22,6 +24,7 @@ impl Host for Indexed {
         self.own.get(row)
     }
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<StoredRow>> {
+        self.scans.fetch_add(1, Relaxed);
         self.own.scan(prefix, from, limit)
     }
     fn scan_slots(&self, table: Table, id: u32, after: Option<&[u8]>, limit: usize) -> Result<Vec<StoredRow>> {
@@ -161,6 +164,21 @@ fn a_stage_holds_only_its_window() {
     (0..100).for_each(|time| timers.set(TimeDomain::Event, scope(3), Timestamp(time), &[0]));
     commit(&mut timers, &mut host);
     assert_eq!([timers.bytes(), Timers::load(&host, ID).unwrap().bytes()], [WINDOW * BYTES_PER_TIMER; 2]);
+}
+
+#[test]
+fn timers_without_a_key_are_read_once() {
+    let mut host = Indexed { has_index: true, ..Indexed::default() };
+    let mut timers = Timers::load(&host, ID).unwrap();
+    let mut all = BTreeSet::from_iter((0..100).map(|time| (0, time, 0xFFFF, 0)));
+    all.iter().for_each(|timer| timers.set(TimeDomain::Event, Scope::OPERATOR, Timestamp(timer.1), &[0]));
+    commit(&mut timers, &mut host);
+    while !all.is_empty() {
+        pop(&mut timers, &mut host, &all, 0);
+        all.pop_first();
+        commit(&mut timers, &mut host);
+    }
+    assert_eq!(host.scans.load(Relaxed), 1);
 }
 
 #[test]

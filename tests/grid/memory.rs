@@ -174,24 +174,23 @@ async fn keys_beyond_the_limit_move_to_disk_and_damaged_files_are_rebuilt_from_o
     until("moved", || peers.iter().all(|peer| metric(peer, "on_disk_replicas") == 4)).await;
     assert!(peers.iter().all(|peer| metric(peer, "memory_used_bytes") < LIMIT));
 
-    let runs = || {
+    let files = |extension: &str| {
         let files = std::fs::read_dir(dir.path().join("n0/trees")).expect("listed").flatten().map(|it| it.path());
-        Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "run")))
+        Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == extension)))
     };
+    // A manifest is named after its replica's id, and a rebuilt replica has a new one.
+    let manifests = files("manifest");
     // A merge may remove a file meanwhile.
     let damage = |path| std::fs::File::options().write(true).open(path)?.write_all_at(&[0xAB; 64], 16);
-    assert!(runs().into_iter().flat_map(damage).count() > 0);
+    assert!(files("run").into_iter().flat_map(damage).count() > 0);
     // Every replica looks up the rows that these replace, so followers find the damage too.
     for first in (500..SMALL_ENTRIES).step_by(500) {
         let entries = Vec::from_iter((first..first + 500).map(|number| (key(number), small(number))));
         client.put_many(MAP, entries).await.expect("acknowledged");
     }
     has_small_entries(&client).await;
-    until("rebuilt", || {
-        let rows = |peer| metric(peer, "rows") >= u64::from(SMALL_ENTRIES) - 1;
-        peers.iter().all(rows) && metric(&peers[0], "snapshot_bytes_received_total") > 0
-    })
-    .await;
+    until("a replica discarded", || manifests.iter().any(|manifest| !manifest.exists())).await;
+    until("rebuilt", || peers.iter().all(|peer| metric(peer, "rows") >= u64::from(SMALL_ENTRIES) - 1)).await;
     has_small_entries(&client).await;
     for peer in peers {
         peer.shutdown().await;

@@ -101,6 +101,7 @@ struct Three {
     memory: Arc<Memory>,
     pacer: Arc<Pacer>,
     stats: Arc<ExecutorStats>,
+    states: Vec<Arc<ReplicaState>>,
     _dirs: Vec<tempfile::TempDir>,
 }
 
@@ -121,7 +122,7 @@ impl Three {
 
     async fn start_with(config: ExecutorConfig, maps: Arc<dyn MapDirectory>, tasks: Arc<dyn TaskRunner>) -> Self {
         let (wire, memory) = (Arc::<Wire>::default(), Memory::new(Some(16 << 20)));
-        let mut dirs = Vec::new();
+        let (mut dirs, mut states) = (Vec::new(), Vec::new());
         let mut first = None;
         for id in 1..=3 {
             let dir = tempfile::tempdir().expect("a directory");
@@ -144,6 +145,7 @@ impl Three {
             let machine = Arc::new(ReplicaMachine(state.clone()));
             let group = Group::start(GROUP, id, &GroupConfig::default(), log, network, machine).await.expect("starts");
             lock(&wire.groups).insert(NodeId(id), group.clone());
+            states.push(state.clone());
             first = first.or(Some((group, state, seen)));
             dirs.push(dir);
         }
@@ -167,7 +169,7 @@ impl Three {
         });
         let mut leads = executor.leads();
         timeout(TIMEOUT, leads.wait_for(|leads| *leads)).await.expect("a run").expect("an executor");
-        Three { wire, executor, memory, pacer, stats, _dirs: dirs }
+        Three { wire, executor, memory, pacer, stats, states, _dirs: dirs }
     }
 
     fn group(&self, node: u64) -> Arc<Group> {

@@ -87,7 +87,7 @@ async fn no_task_is_detached_beside_an_older_member() {
 async fn a_replica_that_could_not_read_a_row_answers_nothing() {
     let three = Three::start(ExecutorConfig::default()).await;
     answer(three.ask(put(1), later()).unwrap()).await.unwrap();
-    let (port, logged) = (three.executor.port().unwrap(), three.group(1).status().last_log);
+    let port = three.executor.port().unwrap();
     port.rows.fail(&Error::new(Code::CorruptRow, "a damaged block"));
     assert_eq!(port.confirm().await.unwrap_err().code, Code::NoLeader);
     for request in [get(), put(2)] {
@@ -95,5 +95,8 @@ async fn a_replica_that_could_not_read_a_row_answers_nothing() {
             answer(reply).await.unwrap_err();
         }
     }
-    assert_eq!(three.group(1).status().last_log, logged);
+    // Each try to begin a run adds a marker to the log, so its length says nothing.
+    let (follower, logged) = (&three.states[1], three.group(1).status().last_log);
+    until("the log applied", || follower.applied_now() >= logged).await;
+    assert_eq!(follower.map_size(map().id).entries, 1);
 }

@@ -101,7 +101,8 @@ impl Doctor {
         let Problems { leaderless, mut lagging, misplaced, stuck_moves } = self.tracker.problems();
         lagging.truncate(MAX_LAGS);
         let parts = &self.hosting.parts;
-        let led: Vec<_> = self.hosting.all().into_iter().filter(|(_, hosted)| hosted.leadership().is_me).collect();
+        let all = self.hosting.all();
+        let led: Vec<_> = all.iter().filter(|(_, hosted)| hosted.leadership().is_me).cloned().collect();
         let (commands_per_second, busiest) = busiest(&led);
         let (view, building) =
             (self.directory.view(), led.iter().flat_map(|(_, hosted)| Index::building(&hosted.state)));
@@ -132,6 +133,8 @@ impl Doctor {
                 .filter(|(group, _)| view.is_in_use(*group))
                 .map(|(_, hosted)| hosted.state.size().1 as u64)
                 .max(),
+            largest_on_disk: all.iter().filter_map(|(_, hosted)| hosted.state.runs()).map(|(_, bytes)| bytes).max(),
+            awaiting_merges: all.iter().filter(|(_, it)| it.state.awaits_merge()).map(|(group, _)| *group).collect(),
             stuck_threads: parts.tasks.stuck_threads() as u32,
             led: led.iter().map(|(group, _)| *group).collect(),
             commands_per_second,

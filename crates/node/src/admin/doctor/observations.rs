@@ -31,6 +31,12 @@ pub struct PeerReport {
     /// Bytes of keys and values in the largest partition that it leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub largest_partition: Option<u64>,
+    /// Bytes in the files of its largest replica on disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub largest_on_disk: Option<u64>,
+    /// Its replicas on disk whose writes wait for merges.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub awaiting_merges: Vec<GroupId>,
     /// Threads stuck in user code.
     pub stuck_threads: u32,
     /// The groups that it leads.
@@ -250,6 +256,8 @@ mod tests {
             memory_limit: 12,
             memory_exhausted: false,
             largest_partition: None,
+            largest_on_disk: None,
+            awaiting_merges: Vec::new(),
             indexing: BTreeSet::new(),
             locked: Vec::new(),
             stuck_threads: 13,

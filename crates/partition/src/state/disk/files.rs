@@ -102,6 +102,11 @@ impl ReplicaState {
         self.read().disk.as_ref().map(|disk| disk.tree.runs())
     }
 
+    /// Whether the replica has so many runs that its writes wait for merges.
+    pub fn awaits_merge(&self) -> bool {
+        self.has_too_many_runs.load(Relaxed)
+    }
+
     fn note_runs(&self) {
         self.has_too_many_runs.store(self.runs().is_some_and(|(runs, _)| runs > MAX_RUNS), Relaxed);
     }
@@ -110,7 +115,7 @@ impl ReplicaState {
     pub(in crate::state) async fn wait_for_merge(&self) {
         self.memory.stats.stalls.fetch_add(1, Relaxed);
         let mut room = self.memory.room.subscribe();
-        let _ = clock::timeout(MAX_STALL, room.wait_for(|_| !self.has_too_many_runs.load(Relaxed))).await;
+        let _ = clock::timeout(MAX_STALL, room.wait_for(|_| !self.awaits_merge())).await;
     }
 
     /// Whether [`ReplicaState::merge`] has work.

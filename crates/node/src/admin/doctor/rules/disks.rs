@@ -63,6 +63,35 @@ pub(super) fn full(observations: &GridObservations) -> Vec<Finding> {
     observations.reports().filter_map(finding).collect()
 }
 
+/// A merge writes its output before it deletes its inputs, which can be all files of a replica.
+pub(super) fn no_room_to_merge(observations: &GridObservations) -> Vec<Finding> {
+    let finding = |(peer, report): (&PeerObservations, &PeerReport)| {
+        let (free, largest) = (report.disk?.free, report.largest_on_disk?);
+        (free < largest).then(|| {
+            let what = format!("{}'s disk has no room to merge the files of its largest partition", peer.name);
+            let remedy = "free or add disk space, or start another peer";
+            Finding::new(Severity::Warning, "no_room_to_merge", what, remedy).shown_by(format!(
+                "{} are free, and the partition takes {}",
+                bytes(free),
+                bytes(largest)
+            ))
+        })
+    };
+    observations.reports().filter_map(finding).collect()
+}
+
+pub(super) fn merges_behind(observations: &GridObservations) -> Vec<Finding> {
+    let behind = observations.reports().filter(|(_, report)| !report.awaiting_merges.is_empty());
+    let finding = |(peer, report): (&PeerObservations, &PeerReport)| {
+        let what = format!("{} slows writes until the files of its partitions on disk are merged", peer.name);
+        let remedy = "if it lasts, give the peer a faster disk or a higher --memory-limit, or start another peer";
+        let partitions = report.awaiting_merges.iter().filter_map(|group| group.partition());
+        Finding::new(Severity::Warning, "merges_behind", what, remedy)
+            .shown_by(format!("partitions: {}", listed(partitions)))
+    };
+    behind.map(finding).collect()
+}
+
 /// Peers that were started from an older copy of their data directory.
 pub(super) fn restored(observations: &GridObservations) -> Vec<Finding> {
     let finding = |peer: &PeerObservations| {

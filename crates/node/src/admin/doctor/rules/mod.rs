@@ -30,6 +30,8 @@ const RULES: &[Rule] = &[
     peers::cut_links,
     disks::full,
     disks::slow,
+    disks::no_room_to_merge,
+    disks::merges_behind,
     peers::wrong_clock,
     peers::short_of_memory,
     peers::stuck_code,

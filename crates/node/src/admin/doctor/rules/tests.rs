@@ -310,6 +310,15 @@ fn disks() {
 }
 
 #[test]
+fn partitions_on_disk() {
+    let largest = |gib: u64| move |all: &mut GridObservations| report(all, 1).largest_on_disk = Some(gib << 30);
+    check("room for a copy", largest(500), &[]);
+    check("no room", largest(501), &[(Warning, "no_room_to_merge", &["n1's disk", "500 GiB are free", "501 GiB"])]);
+    let behind = |all: &mut GridObservations| report(all, 2).awaiting_merges = vec![GroupId(1)];
+    check("behind", behind, &[(Warning, "merges_behind", &["n2 slows writes", "partitions: 0"])]);
+}
+
+#[test]
 fn memory_and_user_code() {
     let used = |mib: u64, exhausted| {
         move |observations: &mut GridObservations| {

@@ -134,9 +134,9 @@ const MUTANTS: &[Mutant] = &[
     Mutant { bug: Bug::OwnPromise, scenario: "short-promise", checks: &["finding"], quick: false },
     Mutant { bug: Bug::TrustOwnClock, scenario: "clock-jumps", checks: &["finding"], quick: false },
     Mutant { bug: Bug::DropTombstoneEarly, scenario: "on-disk", checks: LOST, quick: false },
-    Mutant { bug: Bug::SkipDueTimer, scenario: "on-disk", checks: LEDGER, quick: false },
     Mutant { bug: Bug::StaleCachedRow, scenario: "on-disk", checks: LOST, quick: false },
     Mutant { bug: Bug::FilterMissesRow, scenario: "on-disk", checks: LOST, quick: false },
+    Mutant { bug: Bug::SkipDueTimer, scenario: "on-disk", checks: LEDGER, quick: false },
 ];
 
 /// Plants a bug in this process.

@@ -18,8 +18,8 @@ const DUE_ROWS: usize = 1_024;
 /// The longest sleep before the wall clock is read again, in case it was stepped.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
-/// The shortest sleep while the entry that is due may be in a locked slot.
-const SLEEP_BESIDE_LOCKS: Duration = Duration::from_millis(10);
+/// The shortest sleep after a pass that could delete none of the due entries, as in a locked slot.
+const SLEEP_WHEN_HELD_UP: Duration = Duration::from_millis(10);
 
 impl Run {
     /// Deletes expired entries, oldest first. The index does not reflect in-flight batches, so the next pass waits
@@ -29,6 +29,7 @@ impl Run {
             return;
         }
         let due = self.replica.expired(self.view.now_ms(), DUE_ROWS);
+        self.expiry_is_held_up = !due.is_empty();
         if due.is_empty() {
             return;
         }
@@ -38,7 +39,7 @@ impl Run {
                 break;
             }
             if self.expire(turn, row) {
-                self.expiry_after = self.next;
+                (self.expiry_after, self.expiry_is_held_up) = (self.next, false);
             }
         }
     }
@@ -76,7 +77,7 @@ impl Run {
         }
         let now_ms = self.time.ms().max(self.clock.unix_ms());
         let wait = self.replica.next_expiry()?.saturating_sub(now_ms);
-        let shortest = if self.transactions.locks.is_empty() { Duration::ZERO } else { SLEEP_BESIDE_LOCKS };
+        let shortest = if self.expiry_is_held_up { SLEEP_WHEN_HELD_UP } else { Duration::ZERO };
         Some(Duration::from_millis(wait).clamp(shortest, LONGEST_SLEEP))
     }
 }

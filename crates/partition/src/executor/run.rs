@@ -105,6 +105,8 @@ pub(super) struct Run {
     pub(super) effective: u64,
     /// The next expiry pass waits until this batch has taken effect.
     pub(super) expiry_after: u64,
+    /// The last expiry pass found due entries and deleted none.
+    pub(super) expiry_is_held_up: bool,
     pub(super) limits: Limits,
     pub(super) journals: Journals,
     pub(super) indexes: Indexes,
@@ -177,6 +179,7 @@ impl Run {
             next: 1,
             effective: 0,
             expiry_after: 0,
+            expiry_is_held_up: false,
             limits: Limits::default(),
             journals: Journals::rebuild(&replica)?,
             indexes: Indexes::rebuild(&replica)?,

@@ -234,7 +234,7 @@ impl ReplicaState {
         if self.evictable { self.read().held().1 } else { 0 }
     }
 
-    /// The number of cold rows. On disk, that is all rows which are not kept in RAM for good.
+    /// The number of cold rows. On disk, that is all rows except those that never leave RAM.
     pub fn cold_rows(&self) -> usize {
         let state = self.read();
         state.disk.as_ref().map_or(state.rows.cold(), |disk| disk.rows as usize)

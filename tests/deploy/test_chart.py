@@ -262,7 +262,7 @@ class Grid(unittest.TestCase):
                 answer = self.keystead("sql", "--format", "csv", "-e", script, KEYSTEAD_ENDPOINT=f"{host}:7401")
                 self.assertEqual(answer.splitlines()[-1], str(rows))
                 curl = ["curl", "--fail", "--cacert", "/ca.crt", "--oauth2-bearer", token]
-                self.assertIn("keystead-2", self.client.run(*curl, f"https://{host}:7481/v1/members"))
+                self.assertIn("keystead-2", self.client.run(*curl, f"https://{host}:7481/api/v1/members"))
             until("a worker on each peer", lambda: self.worker_versions() == [1] * 5)
             self.assertEqual(self.placement(), placed)
 

@@ -202,15 +202,21 @@ impl Bootstrap {
             _ => Ok(identity.record.take().is_some()),
         })
         .await?;
+        const UPGRADE_ALL: &str = "upgrade and start all members";
         let mut refusal = waiting("no seed has a grid");
         // One seed may be cut off from the meta group while another is not.
         for seed in grids.first().into_iter().flatten() {
             match self.request_join(&seed.address, None).await {
                 Ok(welcome) => return self.persist_join(welcome).await,
+                // An earlier release takes the unknown kind of request for one that only members may send.
+                Err(error) if error.code == Code::ForeignGrid && self.directory.is_without_data() => {
+                    let what = format!("{} runs a release that cannot admit a peer without data", seed.address);
+                    refusal = waiting(what).remedy(UPGRADE_ALL);
+                }
                 Err(error) if is_permanent(&error) => return Err(error),
                 Err(error) if error.code == Code::ProtocolMismatch && self.directory.is_without_data() => {
                     let what = format!("{} cannot admit a peer without data ({})", seed.address, error.what);
-                    refusal = waiting(what).remedy("upgrade and start all members");
+                    refusal = waiting(what).remedy(UPGRADE_ALL);
                 }
                 Err(error) => refusal = waiting(format!("{} could not admit this peer ({})", seed.address, error.what)),
             }

@@ -10,6 +10,7 @@ use keystead_resp::client::Connection;
 use keystead_resp::reply::{OK, Reply};
 
 /// The last part of the next message.
+#[track_caller]
 fn message(subscriber: &mut Connection) -> Reply {
     subscriber.receive().unwrap().items().last().unwrap().clone()
 }
@@ -46,7 +47,9 @@ async fn notifications_and_functions_hold_for_the_grid_and_survive_a_restart() {
     assert_eq!(ask(&mut a, "config set notify-keyspace-events Kgx"), OK);
     ask(&mut b, "set session 1 px 500");
     peers[0].kill();
-    assert_eq!([message(&mut subscriber), message(&mut subscriber)], [Reply::bulk("expire"), Reply::bulk("expired")]);
+    // They come from different peers, in any order.
+    let events = [message(&mut subscriber), message(&mut subscriber)];
+    assert!(events.contains(&Reply::bulk("expire")) && events.contains(&Reply::bulk("expired")), "{events:?}");
 
     start(&mut peers[..1]).await;
     let mut a = connect(&peers[0]);
@@ -108,5 +111,20 @@ async fn a_sort_sees_the_writes_before_it_in_a_pipeline_and_none_after_it() {
     for _ in 0..20 {
         let commands = ["set w_1 9", "set w_2 1", "sort l by w_* get w_*", "del w_1", "del w_2"];
         assert_eq!(pipeline(&mut redis, &commands)[2], Reply::bulks(["1", "9"]));
+    }
+}
+
+/// Gossip needs a few rounds to report every peer, and a new grid can be ready sooner.
+#[tokio::test]
+async fn a_message_reaches_peers_that_gossip_does_not_report_yet() {
+    for _ in 0..5 {
+        let dir = tempfile::tempdir().unwrap();
+        let mut peers = peers(3, dir.path(), OPTIONS);
+        start(&mut peers).await;
+        let mut subscribers = [0, 1, 2].map(|at| connect(&peers[at]));
+        subscribers.iter_mut().for_each(|subscriber| drop(ask(subscriber, "subscribe news")));
+        for peer in &peers {
+            assert_eq!(ask(&mut connect(peer), "publish news hello"), Reply::Int(3), "from {}", peer.name);
+        }
     }
 }

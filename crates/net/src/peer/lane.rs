@@ -104,6 +104,11 @@ impl LaneSlot {
         }
     }
 
+    /// Whether the last attempt to connect has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(*self.state(), State::BackingOff { .. })
+    }
+
     /// Ends the connection and every call on it.
     pub(super) fn disconnect(&self) {
         let mut state = self.state();

@@ -192,6 +192,12 @@ impl PeerTransport {
         }
     }
 
+    /// Whether the lane's last attempt to connect to the node has failed.
+    #[doc(hidden)]
+    pub fn has_failed(&self, node: NodeId, lane: Lane) -> bool {
+        self.slots().nodes.get(&(node, Some(lane))).is_some_and(|slot| slot.has_failed())
+    }
+
     /// Closes all connections to a node and forgets it; in-flight calls fail with `OutcomeUnknown`.
     pub fn disconnect(&self, node: NodeId) {
         for slot in self.lanes(node) {

@@ -100,15 +100,16 @@ impl Peers {
         }
     }
 
-    /// The answers of the other live members that answer in time.
+    /// The answers of the other members that answer in time.
     async fn ask_all<T: DeserializeOwned>(&self, message: &Message) -> Vec<(NodeId, T)> {
-        let directory = self.router.directory();
+        let (directory, transport) = (self.router.directory(), &self.hosting.parts.transport);
         let view = directory.view();
-        let others = view.members.keys().copied().filter(|node| *node != directory.me() && directory.is_alive(*node));
+        // Gossip reports a peer late after a start or a pause, so its word alone must not cost a message.
+        let is_down = |node: NodeId| !directory.is_alive(node) && transport.has_failed(node, Lane::Request);
+        let others = view.members.keys().copied().filter(|node| *node != directory.me() && !is_down(*node));
         let others: Vec<NodeId> = others.collect();
         let Some(Ok(payload)) = (!others.is_empty()).then(|| wire::encode(message)) else { return Vec::new() };
         let ask = |node: NodeId| {
-            let transport = &self.hosting.parts.transport;
             let call = transport.call(node, Lane::Request, GroupId::META, kind::REDIS, payload.clone(), ASK_TIMEOUT);
             async move { Some((node, wire::decode(&call.await.ok()?).ok()?)) }
         };

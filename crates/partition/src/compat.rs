@@ -25,7 +25,7 @@ pub struct Job {
 
 impl From<Job> for QueuedJob {
     fn from(Job { request, map, hops, expires, flown, reply }: Job) -> Self {
-        QueuedJob { request: request.into(), map, hops, expires, flown, reply }
+        QueuedJob { request: request.into(), map, hops, expires, flown, has_passed: false, reply }
     }
 }
 

@@ -165,7 +165,15 @@ impl Trio {
         crate::event!("ask", "{what}");
         let (sender, answer) = oneshot::channel();
         let (map, expires) = (Some(map()), Instant::now() + Duration::from_secs(60));
-        let job = QueuedJob { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Caller(sender) };
+        let job = QueuedJob {
+            request,
+            map,
+            hops: 0,
+            expires,
+            flown: false,
+            has_passed: false,
+            reply: ReplyTo::Caller(sender),
+        };
         self.at(id)?.executor.enqueue(job).map_err(|error| format!("{what}: {error}"))?;
         Ok(Asked::new(what, answer))
     }

@@ -18,6 +18,7 @@ mod expiry;
 mod fuzz;
 pub(crate) mod heat;
 mod limits;
+mod misses;
 mod port;
 mod prefetch;
 mod read_bypass;
@@ -156,6 +157,8 @@ pub struct QueuedJob {
     /// Whether it was proposed in a batch whose outcome is unknown. Only executing it again reveals whether it took
     /// effect.
     pub flown: bool,
+    /// Whether it can no longer be held for a read of the disk. A new command has not passed.
+    pub has_passed: bool,
     /// Where to send the reply.
     pub reply: ReplyTo,
 }
@@ -375,7 +378,8 @@ impl Actor {
 
     /// Ends the run and queues its unanswered commands ahead of newer ones.
     fn end_run(&mut self) {
-        let Some(run) = self.run.take() else { return };
+        let Some(mut run) = self.run.take() else { return };
+        run.misses.release(&mut self.backlog);
         let later = std::mem::replace(&mut self.backlog, run.into_backlog().into());
         self.backlog.extend(later);
     }

@@ -1,9 +1,9 @@
-//! Loads the cold values that a turn will read on a blocking thread, so that the executor's thread does not block. A
-//! value missed here is loaded when it is read, which is correct but slower.
+//! Loads the rows that commands will read on a blocking thread, so that the executor's thread does not block. A row
+//! missed here is loaded when it is read, which is correct but slower.
 
 use super::super::{operations, rows};
-use super::BoxedJob;
 use super::run::{Ended, Run};
+use super::{BoxedJob, QueuedJob};
 use crate::state::cold::Pinned;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -11,27 +11,29 @@ use keystead_base::types::{Op, Operation};
 use std::collections::VecDeque;
 
 impl Run {
-    /// Loads the values that a turn's commands will read. Returns their pins, and the trailing commands that exceed the
-    /// load budget.
+    /// Takes the commands that must wait for the disk out of a turn. Returns the pins of the others' values, and the
+    /// trailing commands that are left for a later turn.
     pub(super) async fn prefetch(
         &mut self,
         jobs: &mut VecDeque<BoxedJob>,
     ) -> std::result::Result<(Option<Pinned>, VecDeque<BoxedJob>), Ended> {
-        if !self.replica.has_cold() {
+        if !self.replica.has_cold() && !self.misses.is_loading() {
+            jobs.iter_mut().for_each(|job| job.has_passed = true);
             return Ok((None, VecDeque::new()));
         }
-        let (cold, commands) = self.cold_rows(jobs);
-        let later = jobs.split_off(commands);
+        let passed = jobs.iter().take_while(|job| job.has_passed).count();
+        self.hold_misses(jobs);
+        // These have waited already, and their rows may have left RAM meanwhile. Now the whole turn waits.
+        let (cold, commands) = self.cold_rows(jobs.iter().take(passed));
+        let later = if commands < passed { jobs.split_off(commands) } else { VecDeque::new() };
         if cold.is_empty() {
             return Ok((None, later));
         }
-        let replica = self.replica.clone();
-        let mut loading = Box::pin(async move { replica.warm(cold).await });
-        let mut failed = false;
-        let loaded = loop {
+        let (mut loading, mut failed) = (Box::pin(self.load(cold)), false);
+        let pinned = loop {
             tokio::select! {
                 biased;
-                loaded = &mut loading => break loaded,
+                pinned = &mut loading => break pinned,
                 Some(verdict) = self.verdicts.next(), if !failed && !self.verdicts.is_empty() => {
                     failed = !self.settle(verdict);
                 }
@@ -41,36 +43,58 @@ impl Run {
             self.unexecuted.extend(std::mem::take(jobs).into_iter().chain(later));
             return Err(Ended::ProposalFailed);
         }
-        let pinned = loaded.unwrap_or_else(|error| {
-            // The command that reads the row hits the error again and returns it.
-            tracing::error!(%error, "cannot load a cold value");
-            None
-        });
         Ok((pinned, later))
+    }
+
+    fn hold_misses(&mut self, jobs: &mut VecDeque<BoxedJob>) {
+        for mut job in std::mem::take(jobs) {
+            if !job.has_passed && (self.misses.holds_up(&job) || self.cold_rows_of(&job).next().is_some()) {
+                self.misses.hold(job);
+            } else {
+                job.has_passed = true;
+                jobs.push_back(job);
+            }
+        }
+        if !self.misses.is_loading() && !self.misses.held().is_empty() {
+            let (cold, commands) = self.cold_rows(self.misses.held().iter());
+            let load = self.load(cold);
+            self.misses.begin(Box::pin(async move { drop(load.await) }), commands);
+        }
+    }
+
+    fn load(&self, rows: Vec<Bytes>) -> impl Future<Output = Option<Pinned>> + use<> {
+        let replica = self.replica.clone();
+        async move {
+            // The command that reads the row hits the error again and returns it.
+            replica.warm(rows).await.inspect_err(|error| tracing::error!(%error, "cannot load a cold value")).ok()?
+        }
     }
 
     /// Returns the cold rows of as many leading commands as fit in one load, at least one, and the number of those
     /// commands.
-    fn cold_rows(&self, jobs: &VecDeque<BoxedJob>) -> (Vec<Bytes>, usize) {
-        let (mut cold, mut bytes) = (Vec::new(), 0);
-        for (number, job) in jobs.iter().enumerate() {
-            let rows = match (&job.map, &job.request.op) {
-                (Some(map), _) => operations::rows_read(&self.view, map, &job.request),
-                (None, Operation::Basic(Op::Job { id, .. })) => vec![rows::job_row(*id)],
-                (None, _) => continue,
-            };
-            for row in rows {
-                if self.view.pending_number(&row).is_none()
-                    && let Some(len) = self.replica.cold_len(&row)
-                {
-                    bytes += len;
-                    cold.push(row);
-                }
+    fn cold_rows<'a>(&self, jobs: impl Iterator<Item = &'a BoxedJob>) -> (Vec<Bytes>, usize) {
+        let (mut cold, mut bytes, mut commands) = (Vec::new(), 0, 0);
+        for job in jobs {
+            for (row, len) in self.cold_rows_of(job) {
+                bytes += len;
+                cold.push(row);
             }
+            commands += 1;
             if bytes > self.replica.memory().load_bytes() {
-                return (cold, number + 1);
+                break;
             }
         }
-        (cold, jobs.len())
+        (cold, commands)
+    }
+
+    /// The rows that a command will read and that are not in RAM, with their lengths.
+    fn cold_rows_of(&self, job: &QueuedJob) -> impl Iterator<Item = (Bytes, usize)> + use<'_> {
+        let rows = match (&job.map, &job.request.op) {
+            (Some(map), _) => operations::rows_read(&self.view, map, &job.request),
+            (None, Operation::Basic(Op::Job { id, .. })) => vec![rows::job_row(*id)],
+            (None, _) => Vec::new(),
+        };
+        let applied = rows.into_iter().filter(|row| self.view.pending_number(row).is_none());
+        applied.filter_map(|row| self.replica.cold_len(&row).map(|len| (row, len)))
     }
 }

@@ -41,7 +41,15 @@ mod tests {
     fn job(op: Op) -> BoxedJob {
         let request = Command::new(op, std::time::Duration::from_secs(1));
         let reply = ReplyTo::Caller(oneshot::channel().0);
-        Box::new(QueuedJob { request, map: None, hops: 0, expires: Instant::now(), flown: false, reply })
+        Box::new(QueuedJob {
+            request,
+            map: None,
+            hops: 0,
+            expires: Instant::now(),
+            flown: false,
+            has_passed: false,
+            reply,
+        })
     }
 
     /// `g` reads a key, `i` adds to it, `s` asks for the size, `b` is of unknown effect; the digit is the key.

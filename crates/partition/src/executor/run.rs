@@ -126,6 +126,7 @@ pub(super) struct Run {
     /// Reads have produced a batch beyond the in-flight limit, and writes have had no turn since.
     over_in_flight_limit: bool,
     pub(super) reads: Reads,
+    pub(super) misses: super::misses::Misses,
     pub(super) direct: Arc<DirectReader>,
     /// Commands of an aborted turn; the next run executes them first.
     pub(super) unexecuted: VecDeque<BoxedJob>,
@@ -197,6 +198,7 @@ impl Run {
             verdicts: FuturesOrdered::new(),
             over_in_flight_limit: false,
             reads: Reads::default(),
+            misses: Default::default(),
             direct: Arc::new(direct),
             unexecuted: VecDeque::new(),
             commits: mpsc::unbounded_channel().1,
@@ -219,10 +221,12 @@ impl Run {
             if self.replica.check().is_err() {
                 return Ended::ProposalFailed;
             }
-            let waiting = if self.repartition.is_open() { backlog.len() + jobs.len() } else { 0 };
+            let held = self.misses.held().len();
+            let waiting = if self.repartition.is_open() { held + backlog.len() + jobs.len() } else { 0 };
             self.meter.observe(waiting, self.config.max_turn);
             self.meter.note_taken(backlog.len());
             if !self.repartition.is_open() {
+                self.misses.release(backlog);
                 return Box::pin(self.drive_closed(jobs, backlog, leadership)).await;
             } else if let Some(pause) = self.repartition.take_brake(self.next) {
                 keystead_base::clock::sleep(pause).await;
@@ -238,9 +242,11 @@ impl Run {
             let full = backlog.len() >= self.config.max_turn;
             let free = self.verdicts.len() < self.config.max_in_flight.max(1);
             let gathers = self.gathers(&mut gathering, backlog);
-            let ready =
-                free && (full || gathers.is_none() && self.should_start_turn(backlog)) && self.may_turn(backlog);
-            if self.may_bypass(free) && !ready {
+            // Further commands stay in the bounded mailbox.
+            let may_hold = held < self.config.max_turn;
+            let is_worth = full || gathers.is_none() && self.should_start_turn(backlog);
+            let ready = free && may_hold && is_worth && self.may_turn(backlog);
+            if self.may_bypass(free) && may_hold && !ready {
                 let ahead = read_bypass::take(backlog);
                 if !ahead.is_empty() {
                     if let Err(ended) = self.turn(ahead, backlog).await {
@@ -273,6 +279,7 @@ impl Run {
                         return Ended::LeadershipLost;
                     }
                 }
+                () = self.misses.loaded(), if self.misses.is_loading() => self.misses.release(backlog),
                 () = self.transactions.slow.next(), if self.transactions.slow.is_running() => {}
                 permit = acquired(&mut self.pending_permit), if self.pending_permit.is_some() => {
                     self.pending_permit = None;

@@ -102,6 +102,7 @@ struct Three {
     pacer: Arc<Pacer>,
     stats: Arc<ExecutorStats>,
     states: Vec<Arc<ReplicaState>>,
+    disk: Arc<misses::SlowDisk>,
     _dirs: Vec<tempfile::TempDir>,
 }
 
@@ -123,7 +124,7 @@ impl Three {
     async fn start_with(config: ExecutorConfig, maps: Arc<dyn MapDirectory>, tasks: Arc<dyn TaskRunner>) -> Self {
         let (wire, memory) = (Arc::<Wire>::default(), Memory::new(Some(16 << 20)));
         let (mut dirs, mut states) = (Vec::new(), Vec::new());
-        let mut first = None;
+        let (mut first, slow) = (None, Arc::<misses::SlowDisk>::default());
         for id in 1..=3 {
             let dir = tempfile::tempdir().expect("a directory");
             let threads = Arc::new(SystemThreads);
@@ -131,10 +132,11 @@ impl Three {
             let (log, _) =
                 SharedLog::open(disk.clone(), threads.clone(), &path.join("log"), LogConfig::default()).expect("opens");
             let log = LogStore::new(log.register(GROUP, id).await.expect("registers"));
-            let backend = Arc::new(MemoryBackend::open(disk, path.join("state")).expect("opens"));
+            let backend = Arc::new(MemoryBackend::open(disk.clone(), path.join("state")).expect("opens"));
             let key = ReplicaKey { group: GROUP, replica: id };
             let account = if id == 1 { memory.clone() } else { Memory::new(None) };
-            let state = ReplicaState::load(key, backend, threads.clone(), account).expect("loads");
+            account.keep_store(keystead_lsm::Store::open(disk, &path.join("trees"), 1 << 20).expect("opens"));
+            let state = ReplicaState::load(key, backend, slow.clone(), account).expect("loads");
             let seen = Arc::new(TestTransport(
                 NodeId(id),
                 wire.clone(),
@@ -169,7 +171,7 @@ impl Three {
         });
         let mut leads = executor.leads();
         timeout(TIMEOUT, leads.wait_for(|leads| *leads)).await.expect("a run").expect("an executor");
-        Three { wire, executor, memory, pacer, stats, states, _dirs: dirs }
+        Three { wire, executor, memory, pacer, stats, states, disk: slow, _dirs: dirs }
     }
 
     fn group(&self, node: u64) -> Arc<Group> {
@@ -406,6 +408,7 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
     assert_eq!(codes, BTreeMap::from(expected));
 }
 
+mod misses;
 mod overload;
 mod reading;
 mod refusals;

@@ -208,7 +208,15 @@ impl Router {
         let (reply, answer) = oneshot::channel();
         let expires = Instant::now() + time;
         let reply = ReplyTo::Caller(reply);
-        let job = QueuedJob { request: request.clone(), map: map.cloned(), hops, expires, flown: false, reply };
+        let job = QueuedJob {
+            request: request.clone(),
+            map: map.cloned(),
+            hops,
+            expires,
+            flown: false,
+            has_passed: false,
+            reply,
+        };
         let answered = async {
             hosted.executor.enqueue_in_turn(job).await?;
             Ok::<_, Error>(clock::timeout_at(expires, answer).await)

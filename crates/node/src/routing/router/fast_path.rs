@@ -29,7 +29,15 @@ impl Router {
             reply.hold(&self.streamed_tasks);
         }
         let expires = Instant::now() + Duration::from_millis(u64::from(request.deadline_ms));
-        let job = QueuedJob { request, map, hops: 0, expires, flown: false, reply: ReplyTo::Stream(reply) };
+        let job = QueuedJob {
+            request,
+            map,
+            hops: 0,
+            expires,
+            flown: false,
+            has_passed: false,
+            reply: ReplyTo::Stream(reply),
+        };
         // A rejection is sent as the response, and the stream then uses the routed path.
         hosted.executor.enqueue_or_refuse(job);
         Ok(hosted.group.id())

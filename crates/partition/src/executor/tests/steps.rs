@@ -79,8 +79,15 @@ async fn large_steps_wait_until_a_copy_advances_or_ends() {
         let message = encode(&Message::Copy(Plan { change, parents: part(0), children: part(1) }));
         let order = Operation::Repartition(Step { slot: Slot(0), is_read: true, is_once: false, message });
         let (request, (sender, reply)) = (Command::new(order, TIMEOUT), oneshot::channel());
-        let job =
-            QueuedJob { request, map: None, hops: 0, expires: later(), flown: false, reply: ReplyTo::Caller(sender) };
+        let job = QueuedJob {
+            request,
+            map: None,
+            hops: 0,
+            expires: later(),
+            flown: false,
+            has_passed: false,
+            reply: ReplyTo::Caller(sender),
+        };
         three.executor.enqueue(job).unwrap();
         answer(reply).await.unwrap();
     };

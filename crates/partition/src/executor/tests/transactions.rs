@@ -12,7 +12,15 @@ const CLAIM: ClaimId = ClaimId { home: Slot(0), run: RunId(7), number: 1 };
 
 fn send(three: &Three, message: Message) -> oneshot::Receiver<Result<Reply>> {
     let (request, (sender, answer)) = (Command::new(Operation::Step(message.to(Slot(0))), TIMEOUT), oneshot::channel());
-    let job = QueuedJob { request, map: None, hops: 0, expires: later(), flown: false, reply: ReplyTo::Caller(sender) };
+    let job = QueuedJob {
+        request,
+        map: None,
+        hops: 0,
+        expires: later(),
+        flown: false,
+        has_passed: false,
+        reply: ReplyTo::Caller(sender),
+    };
     three.executor.enqueue(job).expect("taken");
     answer
 }

@@ -3,9 +3,11 @@
 
 use super::scan::Found;
 use super::{Done, Scope};
+use crate::rows::map_prefix;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Cursor, ReplyBody, Slot};
+use keystead_base::types::{Cursor, ReplyBody, Slot, StoredValue};
+use std::collections::BTreeMap;
 
 /// The most bytes of row keys that one clear step deletes, because it becomes one log entry.
 const CLEAR_BYTES: usize = 256 << 10;
@@ -71,9 +73,21 @@ pub(super) fn scan(
 ) -> Result<Done> {
     let (rows, next) = page(scope, prefix, from, until, bounds)?;
     let mut entries = Vec::with_capacity(rows.len());
-    for found in rows {
-        if let Some(stored) = scope.view.stored(&found.row)? {
-            entries.push((found.key, stored));
+    for of_slot in rows.chunk_by(|a, b| a.slot == b.slot) {
+        let mut in_order = match scope.view.replica.is_on_disk() {
+            // One pass over the files is far cheaper than a search for each row.
+            true => {
+                let prefix = map_prefix(of_slot[0].slot, scope.map.id, prefix);
+                BTreeMap::from_iter(scope.view.scan_rows(&prefix, Some(&of_slot[0].row), of_slot.len() - 1)?)
+            }
+            false => BTreeMap::new(),
+        };
+        for found in of_slot {
+            let stored = match in_order.remove(&found.row) {
+                Some(value) => Some(StoredValue::decode(&value)?),
+                None => scope.view.stored(&found.row)?,
+            };
+            entries.extend(stored.map(|stored| (found.key.clone(), stored)));
         }
     }
     Done::read(ReplyBody::Page { entries, next })

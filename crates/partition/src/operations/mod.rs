@@ -149,6 +149,8 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Byt
     let scope = Scope { view, map, request, revision: &mut 0 };
     match &request.op {
         Operation::Basic(Op::Transact { checks, .. }) => checks.iter().map(|(key, _)| scope.row(key)).collect(),
+        // On disk, finding its rows takes the same reads as the scan itself.
+        Operation::Basic(Op::Scan { .. }) if view.replica.is_on_disk() => Vec::new(),
         Operation::Basic(Op::Scan { prefix, from, until, limit, max_bytes, .. }) => {
             let bounds = bulk::Bounds { limit: *limit, bytes: *max_bytes };
             // An invalid request is reported when it is executed.

@@ -335,18 +335,21 @@ impl SlotView for View {
     fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&EntryPosition>, limit: usize) -> Result<Page> {
         let map = self.named(map)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        let first = after.map_or(slots.0, |(slot, _)| *slot);
+        let (first, step) = (after.map_or(slots.0, |(slot, _)| *slot), self.step_on_disk(map.id).unwrap_or(PAGE_STEP));
         for slot in (first.0..=slots.1.0).map(Slot) {
             let prefix = rows::map_prefix(slot, map.id, b"");
             let mut from = after.filter(|(at, _)| *at == slot).map(|(_, key)| rows::map_row(slot, map.id, key));
             loop {
-                let wanted = PAGE_STEP.min(limit - entries.len());
+                let wanted = step.min(limit - entries.len());
                 if wanted == 0 || bytes >= PAGE_BYTES {
                     return Ok(Page { entries, more: true });
                 }
                 let rows = self.scan_rows(&prefix, from.as_deref(), wanted)?;
                 let ended = rows.len() < wanted;
-                for (row, value) in &rows {
+                for (at, (row, value)) in rows.iter().enumerate() {
+                    if at >= PAGE_STEP && bytes >= PAGE_BYTES {
+                        return Ok(Page { entries, more: true });
+                    }
                     bytes += row.len() + value.len();
                     let (key, stored) = decode_entry(row, value)?;
                     entries.push(((slot, key), stored));

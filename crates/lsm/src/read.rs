@@ -4,7 +4,7 @@ use crate::filter;
 use crate::gaps::{Gap, MemtableId};
 use crate::memtable::Memtable;
 use crate::merged::{self, Layer};
-use crate::run::{Caching, Cursor, LastBlock};
+use crate::run::{Caching, Cursor, Place};
 use crate::version::{Files, Version};
 use bytes::Bytes;
 use keystead_base::error::Result;
@@ -18,18 +18,20 @@ const MANY_TOMBSTONES: usize = 16;
 pub struct Reader {
     pub(crate) files: Arc<Files>,
     pub(crate) version: Version,
-    pub(crate) last: LastBlock,
+    /// For each run.
+    pub(crate) places: Vec<Option<Place>>,
 }
 
 impl Reader {
-    /// A key's value. Blocks.
+    /// A key's value. Keys in order are cheapest. Blocks.
     ///
     /// # Errors
     /// `CorruptRow`, `DiskFailed`.
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
         let hash = filter::hash(key);
-        for run in self.version.runs.iter() {
-            if let Some(value) = run.get(key, hash, &mut self.last)? {
+        self.places.resize_with(self.version.runs.len(), || None);
+        for (run, place) in self.version.runs.iter().zip(&mut self.places) {
+            if let Some(value) = run.get(key, hash, place)? {
                 return Ok(value);
             }
         }

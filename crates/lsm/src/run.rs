@@ -88,8 +88,13 @@ pub(crate) struct Run {
     top: Block,
 }
 
-/// The data block that the previous lookup read, with its run and offset. Keys in order often share one.
-pub(crate) type LastBlock = Option<((u64, u64), Block)>;
+/// The blocks that the previous lookup has used in a run. Keys in order often share them.
+pub(crate) struct Place {
+    group: usize,
+    filter: Block,
+    index: Option<Block>,
+    data: Option<(Handle, Block)>,
+}
 
 impl Run {
     pub(crate) fn open(file: RunFile, info: RunInfo) -> Result<Arc<Self>> {
@@ -127,19 +132,28 @@ impl Run {
     }
 
     /// The run's entry for a key, if it has one.
-    pub(crate) fn get(&self, key: &[u8], hash: u64, last: &mut LastBlock) -> Result<Option<Option<Bytes>>> {
-        let Some(group) = self.top.seek(key) else { return Ok(None) };
-        let bits = self.block(self.handle(&self.top, group, 1)?, Caching::Keep)?;
-        if !filter::may_contain(bits.value(0).unwrap_or_default(), hash) {
+    pub(crate) fn get(&self, key: &[u8], hash: u64, last: &mut Option<Place>) -> Result<Option<Option<Bytes>>> {
+        let is_in = |group: usize| key <= self.top.key(group) && (group == 0 || key > self.top.key(group - 1));
+        let place = match last {
+            Some(place) if is_in(place.group) => place,
+            _ => {
+                let Some(group) = self.top.seek(key) else { return Ok(None) };
+                let filter = self.block(self.handle(&self.top, group, 1)?, Caching::Keep)?;
+                last.insert(Place { group, filter, index: None, data: None })
+            }
+        };
+        if !filter::may_contain(place.filter.value(0).unwrap_or_default(), hash) {
             return Ok(None);
         }
-        let index = self.block(self.handle(&self.top, group, 0)?, Caching::Keep)?;
-        let handle = self.handle(&index, index.seek(key).unwrap_or(0), 0)?;
-        let place = (self.info.number, handle.offset);
-        let (_, data) = match last.take().filter(|(last, _)| *last == place) {
-            Some(same) => last.insert(same),
+        let index = match &mut place.index {
+            Some(index) => index,
+            none => none.insert(self.block(self.handle(&self.top, place.group, 0)?, Caching::Keep)?),
+        };
+        let handle = self.handle(index, index.seek(key).unwrap_or(0), 0)?;
+        let (_, data) = match &mut place.data {
+            Some(same) if same.0 == handle => same,
             // The row cache keeps the row, in a fraction of the space.
-            None => last.insert((place, self.block(handle, Caching::Borrow)?)),
+            other => other.insert((handle, self.block(handle, Caching::Borrow)?)),
         };
         let found = data.seek(key).filter(|at| data.key(*at) == key);
         Ok(found.map(|at| data.value(at).map(Bytes::copy_from_slice)))

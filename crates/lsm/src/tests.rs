@@ -5,7 +5,7 @@ mod test_disk;
 
 use crate::block::Handle;
 use crate::manifest::{Manifest, RunInfo};
-use crate::{Flush, Limit, Loader, Range, Store, Tree, filter, merge};
+use crate::{Batch, Flush, Limit, Loader, Range, ReadAhead, Store, Tree, filter, merge};
 use bytes::Bytes;
 use keystead_base::error::{Code, Result};
 use keystead_base::types::GroupId;
@@ -120,6 +120,7 @@ fn a_tree_reads_as_a_sorted_map_while_it_is_flushed_and_merged() {
         let mut random = StdRng::seed_from_u64(seed);
         let mut harness = Harness::on(TestDisk::default(), [0, 8 << 10, 1 << 20][seed as usize % 3]);
         let (mut flush, mut merge, mut scan, mut read) = (None, None, None, None);
+        let mut ahead: [Option<ReadAhead>; 2] = [None, None];
         let (mut durable, alphabet) = (Rows::new(), random.random_range(2..7u8));
         for step in 0..1500u32 {
             let mut key = || Vec::from_iter((0..random.random_range(0..5)).map(|_| random.random_range(0..alphabet)));
@@ -134,7 +135,14 @@ fn a_tree_reads_as_a_sorted_map_while_it_is_flushed_and_merged() {
                     let keys = Vec::from_iter(harness.rows.range(key..).take(40).map(|(key, _)| key.clone()));
                     keys.iter().for_each(|key| harness.write(key, None));
                 }
-                53..65 => assert_eq!(harness.get(&key).unwrap().as_ref(), harness.rows.get(&key), "{seed} {step}"),
+                53..56 => {
+                    let keys = harness.rows.range(key..).take(20).map(|(key, _)| key.clone()).chain([other]);
+                    let begun = harness.tree.read_ahead(Batch::new(keys.map(Bytes::from).collect()));
+                    // The one before it reads only now, and stays for the next steps.
+                    ahead = [Some(begun), ahead[0].take()];
+                    ahead[1].iter_mut().for_each(|earlier| _ = earlier.run(1 << random.random_range(8..16)).unwrap());
+                }
+                56..65 => assert_eq!(harness.get(&key).unwrap().as_ref(), harness.rows.get(&key), "{seed} {step}"),
                 65..70 if read.is_none() && harness.tree.peek(&key, |_| ()).is_none() => {
                     read = Some((harness.tree.reader(), harness.rows.get(&key).cloned(), key));
                 }
@@ -162,7 +170,7 @@ fn a_tree_reads_as_a_sorted_map_while_it_is_flushed_and_merged() {
                     Some(merge) => merge.run(&mut || ()).unwrap(),
                 },
                 _ if random.random_bool(0.2) => {
-                    (flush, merge, scan, read) = (None, None, None, None);
+                    (flush, merge, scan, read, ahead) = (None, None, None, None, [None, None]);
                     let disk = harness.disk.clone();
                     drop(harness);
                     disk.crash();

@@ -1,5 +1,6 @@
 //! One replica's tree. A key's entry is the newest of: the active memtable, the frozen ones, and the runs.
 
+use crate::ahead::{Batch, ReadAhead};
 use crate::block::ENTRY_BYTES;
 use crate::gaps::{Gap, Gaps};
 use crate::manifest::Manifest;
@@ -64,15 +65,27 @@ impl Tree {
 
     /// Passes a key's value to `read` if RAM knows it, or knows that there is none. Otherwise ask a [`Reader`].
     pub fn peek<T>(&self, key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> Option<T> {
-        match self.active.get(key).or_else(|| self.frozen.iter().rev().find_map(|frozen| frozen.get(key))) {
+        if let Some(value) = self.files.ahead.read().iter().find_map(|batch| batch.get(key)) {
+            return Some(read(value));
+        }
+        match self.changed(key) {
             Some(value) => Some(read(value)),
             None => self.files.store.rows.get(&RowRef(self.files.id, key)).map(|value| read(value.as_deref())),
         }
     }
 
+    fn changed(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+        self.active.get(key).or_else(|| self.frozen.iter().rev().find_map(|frozen| frozen.get(key)))
+    }
+
+    /// Begins to read a batch of keys.
+    pub fn read_ahead(&self, batch: Batch) -> ReadAhead {
+        ReadAhead::begin(self.reader(), batch, |key| self.changed(key).is_some())
+    }
+
     /// Reads the present runs.
     pub fn reader(&self) -> Reader {
-        Reader { files: self.files.clone(), version: self.files.current(), last: None }
+        Reader { files: self.files.clone(), version: self.files.current(), places: Vec::new() }
     }
 
     /// Puts or deletes a row. `before` must be the length of its present value, if it has one.
@@ -82,6 +95,7 @@ impl Tree {
         if value.is_some() && before.is_none() {
             self.gaps.fill(key);
         }
+        self.files.ahead.read().iter().for_each(|batch| batch.note_write(key));
         self.active.write((key, value), before.is_some());
     }
 

@@ -3,6 +3,7 @@
 //! A commit syncs the directory for its new runs, replaces the manifest and syncs again. Runs that it has dropped are
 //! deleted only after that, with their last reader.
 
+use crate::ahead::Batch;
 use crate::manifest::Manifest;
 use crate::run::Run;
 use crate::store::{Store, failed};
@@ -33,6 +34,7 @@ pub(crate) struct Files {
     /// Its part of the keys in the row cache.
     pub(crate) id: u64,
     pub(crate) version: RwLock<Version>,
+    pub(crate) ahead: RwLock<Vec<Arc<Batch>>>,
     committing: Mutex<()>,
     is_closed: AtomicBool,
 }
@@ -40,7 +42,8 @@ pub(crate) struct Files {
 impl Files {
     pub(crate) fn new(store: &Arc<Store>, key: ReplicaKey, version: Version) -> Arc<Self> {
         let (id, version) = (store.next_number(), RwLock::new(version));
-        Arc::new(Files { store: store.clone(), key, id, version, committing: Mutex::new(()), is_closed: false.into() })
+        let (ahead, committing, is_closed) = Default::default();
+        Arc::new(Files { store: store.clone(), key, id, version, ahead, committing, is_closed })
     }
 
     pub(crate) fn current(&self) -> Version {

@@ -34,6 +34,8 @@ pub use fence::Fence;
 #[doc(hidden)]
 pub use keystead_base::flow::{BackgroundThrottle as Ease, background::Priority as Haste};
 pub use keystead_base::types::HotKey;
+#[doc(hidden)]
+pub use keystead_lsm::ReadAhead;
 pub use operations::jobs;
 pub use operations::overlay::{MapDirectory, Standing, View};
 pub use operations::user_code::{

@@ -11,6 +11,7 @@ mod oversized;
 mod pace;
 mod publish;
 mod push;
+mod read_ahead;
 mod reader;
 mod restore;
 mod sink;

@@ -8,6 +8,7 @@ use super::attempt::{Pass, Phase, Plan};
 use super::chunk_of;
 use super::follow::MapReader;
 use super::oversized::Oversized;
+use super::read_ahead::{Habits, Observed};
 use crate::errors::unavailable;
 use crate::exchange::{Ack, PushRequest, Received, Settled};
 use crate::host::value_codec;
@@ -17,6 +18,7 @@ use crate::pool::Heartbeat;
 use crate::stored::{OutboxRow, ProgressRow};
 use keystead_base::clock::Instant;
 use keystead_base::types::{MapDescriptor, Value, ValueCodec};
+use keystead_partition::ReadAhead;
 use keystead_partition::executor::{Commit, MapWrite};
 use keystead_stream::engine::Role;
 use keystead_stream::engine::rows::Writes;
@@ -66,6 +68,9 @@ pub(super) struct RunningStage {
     pub rows: u32,
     /// Its last step left work that was due.
     pub is_behind: bool,
+    pub habits: Habits,
+    /// The rows that the current step has read ahead.
+    pub ahead: Option<ReadAhead>,
 }
 
 /// What follows when a stage's part of a step has been committed.
@@ -94,6 +99,8 @@ impl RunningStage {
         let (mut limit, mut poison, no_input) = (self.limit, None, VecDeque::new());
         let began = Instant::now();
         self.stage.fit_timers(host)?;
+        let (ahead, observed) =
+            (self.habits.read_ahead(host, &self.input, if takes_input { limit } else { 0 })?, Observed::new(host));
         let (pass, mut writes, late) = loop {
             let plan = Plan {
                 input: if takes_input { &self.input } else { &no_input },
@@ -106,7 +113,7 @@ impl RunningStage {
                 poison: poison.as_ref(),
                 heartbeat,
             };
-            let (mut pass, mut io) = (Pass::default(), StepIo::new(host, &mut self.out, host.now));
+            let (mut pass, mut io) = (Pass::default(), StepIo::new(observed.host(), &mut self.out, host.now));
             let result = pass.run(&mut self.stage, &mut io, &plan);
             let bytes = io.writes.as_bytes().len() + io.out.bytes();
             let error = match result {
@@ -136,6 +143,8 @@ impl RunningStage {
                 _ => return Err(error),
             }
         };
+        self.habits.learn(observed, pass.records);
+        self.ahead = ahead;
         let before = self.progress.clone();
         for chunk in self.input.iter().take(pass.chunks) {
             if chunk.sender == self.layout.inherited_sender(chunk.edge) {

@@ -325,6 +325,7 @@ impl<'a> Stepper<'a> {
             instance.commit(commit).await?;
         }
         for (at, result) in results {
+            self.stages[at].ahead = None;
             let (stage, schedule) = (&self.stages[at], &mut self.schedules[at]);
             instance.endpoint.set_error(
                 stage.node,
@@ -452,6 +453,8 @@ async fn load_stage(
         output_bytes,
         rows: u32::MAX,
         is_behind: false,
+        habits: Default::default(),
+        ahead: None,
     };
     if stage.is_source() && !stage.reader.as_ref().is_some_and(MapReader::holds_watermark) {
         stage.floor = watermark;

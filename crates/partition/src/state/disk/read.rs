@@ -11,7 +11,7 @@ use crate::rows;
 use bytes::{Buf, Bytes};
 use keystead_base::error::{Error, Result};
 use keystead_base::planted::{Bug, planted};
-use keystead_lsm::{Limit, Range, Reader, Scan};
+use keystead_lsm::{Batch, Limit, Range, ReadAhead, Reader, Scan};
 use keystead_stream::engine::rows::TIMER_ORDER_HEAD;
 use std::ops::Bound;
 use std::sync::atomic::Ordering::Relaxed;
@@ -118,6 +118,22 @@ impl ReplicaState {
         self.memory.stats.cold_reads.fetch_add(1, Relaxed);
         self.memory.stats.cold_reads_inline.fetch_add(1, Relaxed);
         reader.get_and_cache(row).inspect_err(|error| self.fail(error))
+    }
+
+    /// Reads rows of slots in one pass, as far as they fit into `most_bytes`. While the result lives, they need no
+    /// further read of the disk. Blocks.
+    ///
+    /// # Errors
+    /// As [`ReplicaState::get`].
+    #[doc(hidden)]
+    pub fn read_ahead(&self, rows: Vec<Bytes>, most_bytes: usize) -> Result<Option<ReadAhead>> {
+        let batch = Batch::new(rows);
+        let Some(mut ahead) = self.read().disk.as_ref().map(|disk| disk.tree.read_ahead(batch)) else {
+            return Ok(None);
+        };
+        let read = ahead.run(most_bytes).inspect_err(|error| self.fail(error))?;
+        self.memory.stats.cold_reads.fetch_add(read as u64, Relaxed);
+        Ok(Some(ahead))
     }
 
     /// A descending range leaves out the kept rows.

@@ -6,7 +6,7 @@ interface Dev { peers: { name: string; running: boolean }[]; max_peers: number; 
 
 interface Member {
   name: string; id: string; address: string; zone: string | null; state: string;
-  drained: boolean; leaders: number; replicas: number; trouble: string | null;
+  drained: boolean; leaders: number; replicas: number; trouble: string | null; no_data?: boolean;
 }
 interface Replica { name: string; state: "holding" | "coming" | "leaving" }
 interface Partition {

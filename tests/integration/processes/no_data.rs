@@ -60,6 +60,11 @@ async fn they_serve_while_peers_come_and_go() {
     assert_eq!(first_ids.len(), 2);
     assert!(!placed.iter().any(|replicas| ["n4", "n5"].iter().any(|name| replicas.to_string().contains(name))));
     assert!(grid[0].ask("/metrics").unwrap().1.contains("keystead_members_without_data 2"));
+    {
+        let listed: Value = serde_json::from_str(&grid[0].ask("/api/v1/members").unwrap().1).unwrap();
+        let marked = listed["members"].as_array().unwrap().iter().filter(|it| it["no_data"] == true);
+        assert_eq!(Vec::from_iter(marked.map(|it| it["id"].clone())), first_ids);
+    }
     let sql = |peer: &Peer, script: &str| run(peer, &["sql", "--format", "csv", "-e", script]);
     if cfg!(feature = "sql") {
         sql(&grid[4], "CREATE TABLE t (n INT PRIMARY KEY); CREATE MATERIALIZED VIEW v AS SELECT SUM(n) AS s FROM t");

@@ -17,8 +17,11 @@ const ANONYMOUS: &str = "http";
 
 pub(super) async fn members(call: &Call) -> Reply {
     let members = call.cluster().members(call.request(v1::MembersRequest {})).await?.into_inner().members;
-    let members =
-        members.into_iter().map(|member| wire::member_from_wire(member).map(|member| json!(MemberView::of(&member))));
+    let without_data = Vec::from_iter(call.site.node.directory.view().members_without_data());
+    let members = members.into_iter().map(|member| {
+        let member = wire::member_from_wire(member)?;
+        Ok(json!(MemberView::of(&member).without_data(without_data.contains(&member.id))))
+    });
     reply::json(&json!({ "members": members.collect::<Result<Vec<_>>>()? }))
 }
 

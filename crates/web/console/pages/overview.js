@@ -210,6 +210,7 @@ function memberTable(members, peers, down) {
     return [
       h("span", { title: statsOf(member)?.error }, badge(TONES[text] ?? "info", text)),
       member.drained && badge("plain", "drained"),
+      member.no_data && badge("plain", "no data"),
       member.trouble && badge("bad", member.trouble),
     ];
   };

@@ -27,6 +27,8 @@ impl Peer {
         let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
         let (name, http) = (Some(self.name.as_str()), Some(self.http.as_str()));
         StartOptions { name, listen: &self.address, http, seeds: &self.seeds, data: &self.data }.apply(&mut command);
+        // The tests may run in a container.
+        command.env("KEYSTEAD_MEMORY_LIMIT", "none");
         self.child = Some(PeerProcess::spawn(command.args(&self.options), &self.log()).expect("a peer starts"));
     }
 

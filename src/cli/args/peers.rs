@@ -88,8 +88,8 @@ pub struct StartArgs {
     /// Storage backend: sled, memory or fjall (if compiled in) [default: sled]
     #[arg(long, value_parser = backend)]
     pub backend: Option<crate::config::Backend>,
-    /// RAM limit for the state, such as 256MiB; beyond it, rows are served from disk, but the memory backend refuses
-    /// writes [default: no limit]
+    /// RAM limit, such as 512MiB, or none; rows that do not fit are served from disk, but the memory backend refuses
+    /// writes [default: in a container a share of its limit, otherwise none]
     #[arg(long, value_name = "SIZE")]
     pub memory_limit: Option<String>,
     /// The peer's zone

@@ -1,6 +1,7 @@
 //! `start`: loads the configuration and runs a peer until it receives a shutdown signal.
 
 mod allowlist;
+mod container;
 mod flags;
 mod telemetry;
 mod tls;
@@ -17,7 +18,9 @@ use crate::error::{Code, Error, Result};
 use crate::grid::Grid;
 use crate::net::TcpFrom;
 use crate::node::{Ended, GridService, Ports};
+use container::DefaultLimit;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use telemetry::Telemetry;
@@ -32,6 +35,8 @@ pub(crate) struct Configuration {
     settings: Settings,
     /// The partition count, if any of them names one.
     partitions: Option<u32>,
+    /// Whether all of them are silent about the memory limit.
+    takes_default_limit: bool,
 }
 
 /// Gathers and checks the configuration.
@@ -55,14 +60,23 @@ pub(crate) fn configuration(start: &Start, variable: &dyn Fn(&str) -> Option<Str
         limits: None,
     };
     let (options, file) = options.gather_with_text(args.config, variable)?;
-    let partitions = options.partitions;
+    let (partitions, takes_default_limit) = (options.partitions, options.memory_limit.is_none());
     let settings = start.settings.0.clone().gather(&file, variable)?;
     let config = tls::node_config(options, &settings)?;
     let log_limit = gather_log_limit(start.log_limit.clone(), &file, variable)?;
     let listeners = gather_listeners(start.listeners(), &file, variable)?;
     let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
     let no_data = start.no_data || crate::config::gather_no_data(&file, variable)?;
-    Ok(Configuration { config, no_data, log_limit, listeners, savepoint_dir, settings, partitions })
+    Ok(Configuration {
+        config,
+        no_data,
+        log_limit,
+        listeners,
+        savepoint_dir,
+        settings,
+        partitions,
+        takes_default_limit,
+    })
 }
 
 /// Runs a peer.
@@ -90,7 +104,14 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the peer and runs it until a signal, or until it fails.
 async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &Telemetry) -> Result<()> {
-    let Configuration { config, no_data, log_limit, listeners, savepoint_dir, settings, partitions } = configuration;
+    let Configuration { mut config, no_data, log_limit, listeners, savepoint_dir, settings, partitions, .. } =
+        configuration;
+    let default_limit = DefaultLimit::find(Path::new("/sys/fs/cgroup"), (!no_data).then_some(&config.data))
+        .filter(|_| configuration.takes_default_limit);
+    if let Some(DefaultLimit { bytes, .. }) = default_limit {
+        tracing::info!(mib = bytes >> 20, "the memory limit is a share of the container's; --memory-limit changes it");
+        config.memory_limit = Some(bytes);
+    }
     let allowed = allowlist::allowlist(&config, &settings, savepoint_dir.as_deref())?;
     allowed.install().map_err(allowlist::invalid("allow_files"))?;
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
@@ -125,7 +146,13 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &T
     }
     builder = builder.http_hosts(settings.list(Setting::HttpHosts));
     let builder = tls::configure(builder, &settings)?;
-    let grid = builder.start().await?;
+    let started = builder.start().await;
+    // A start that fails may have created the directory too.
+    let remembered = default_limit.iter().try_for_each(DefaultLimit::remember);
+    let grid = started?;
+    if let Err(error) = remembered {
+        tracing::warn!(%error, "later starts will have no memory limit unless --memory-limit is set");
+    }
     telemetry.observe(&grid, &config);
     let scheme = if grid.node().acceptor().requires_tls() { "https" } else { "http" };
     let http = grid.http_address().map_or_else(String::new, |http| format!(", {scheme}://{http}"));

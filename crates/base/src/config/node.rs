@@ -135,7 +135,12 @@ impl NodeConfig {
             partitions: options.partitions.unwrap_or(default.partitions),
             replicas: options.replicas.unwrap_or(default.replicas),
             backend: options.backend.unwrap_or_default(),
-            memory_limit: options.memory_limit.as_deref().map(memory_limit).transpose()?,
+            memory_limit: options
+                .memory_limit
+                .as_deref()
+                .filter(|text| *text != "none")
+                .map(memory_limit)
+                .transpose()?,
             zone: options.zone,
             weight: options.weight.unwrap_or(default.weight),
             insecure: options.insecure.unwrap_or(false),

@@ -13,7 +13,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::Incarnation;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -56,6 +56,7 @@ pub(super) struct LaneSlot {
     /// Whether its calls are answered at once, so that they measure the round trip.
     is_measured: bool,
     state: Mutex<State>,
+    has_failed: AtomicBool,
     stall_state: Mutex<StallState>,
     outstanding: AtomicUsize,
     queued_bytes: Arc<AtomicUsize>,
@@ -78,6 +79,7 @@ impl LaneSlot {
             target,
             link,
             state: Mutex::new(State::Down),
+            has_failed: AtomicBool::new(false),
             stall_state: Mutex::default(),
             outstanding: AtomicUsize::new(0),
             queued_bytes: Arc::default(),
@@ -104,9 +106,9 @@ impl LaneSlot {
         }
     }
 
-    /// Whether the last attempt to connect has failed.
+    /// Whether the last attempt to connect that has ended was a failure.
     pub(super) fn has_failed(&self) -> bool {
-        matches!(*self.state(), State::BackingOff { .. })
+        self.has_failed.load(Relaxed)
     }
 
     /// Ends the connection and every call on it.
@@ -298,6 +300,7 @@ struct AttemptEnding {
 impl Drop for AttemptEnding {
     fn drop(&mut self) {
         let result = self.result.take().unwrap_or_else(|| Err(self.slot.error(Code::PeerUnreachable, "not connected")));
+        self.slot.has_failed.store(result.is_err(), Relaxed);
         let (state, event) = match result {
             Ok(connection) => {
                 let mut stall_state = self.slot.stall_state();

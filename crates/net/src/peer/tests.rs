@@ -242,6 +242,25 @@ async fn swallowed_bytes_end_in_a_timeout_and_a_new_connection() {
 }
 
 #[tokio::test]
+async fn a_failed_lane_counts_as_that_until_it_connects() {
+    let (fixture, memory) = Fixture::memory();
+    let (a, b) = (fixture.peer(1, GRID).await, fixture.peer(2, GRID).await);
+    let has_failed = || a.transport.has_failed(NodeId(2), Lane::Append);
+    assert!(!has_failed());
+    memory.swallow(true);
+    assert_eq!(code(call(&a, 2, ECHO, b"", WAIT).await), Code::PeerUnreachable);
+    a.transport.reset(NodeId(2));
+    call(&a, 2, ECHO, b"", Duration::from_millis(10)).await.expect_err("still connecting");
+    assert!(has_failed());
+    memory.swallow(false);
+    while call(&a, 2, ECHO, b"", WAIT).await.is_err() {
+        clock::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(!has_failed());
+    drop(b);
+}
+
+#[tokio::test]
 async fn a_call_dropped_by_its_caller_counts_as_a_sign_of_a_dead_stream() {
     let (fixture, memory) = Fixture::memory();
     let (a, b) = (fixture.peer(1, GRID).await, fixture.peer(2, GRID).await);

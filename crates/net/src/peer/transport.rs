@@ -192,7 +192,7 @@ impl PeerTransport {
         }
     }
 
-    /// Whether the lane's last attempt to connect to the node has failed.
+    /// Whether the lane's last attempt to connect to the node has failed. A new one changes that only when it ends.
     #[doc(hidden)]
     pub fn has_failed(&self, node: NodeId, lane: Lane) -> bool {
         self.slots().nodes.get(&(node, Some(lane))).is_some_and(|slot| slot.has_failed())

@@ -13,12 +13,11 @@ use crate::cli::local::exit_with_parent;
 use crate::cli::render::output;
 use crate::cli::signals::Signals;
 use crate::clock::{self, Instant, SystemThreads};
-use crate::config::{Listeners, NodeConfig, Options, Setting, Settings, gather_listeners, gather_log_limit};
+use crate::config::{Backend, Listeners, NodeConfig, Options, Setting, Settings, gather_listeners, gather_log_limit};
 use crate::error::{Code, Error, Result};
 use crate::grid::Grid;
 use crate::net::TcpFrom;
 use crate::node::{Ended, GridService, Ports};
-use container::DefaultLimit;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -106,14 +105,20 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &Telemetry) -> Result<()> {
     let Configuration { mut config, no_data, log_limit, listeners, savepoint_dir, settings, partitions, .. } =
         configuration;
-    let default_limit = DefaultLimit::find(Path::new("/sys/fs/cgroup"), (!no_data).then_some(&config.data))
-        .filter(|_| configuration.takes_default_limit);
-    if let Some(DefaultLimit { bytes, .. }) = default_limit {
-        tracing::info!(mib = bytes >> 20, "the memory limit is a share of the container's; --memory-limit changes it");
-        config.memory_limit = Some(bytes);
-    }
     let allowed = allowlist::allowlist(&config, &settings, savepoint_dir.as_deref())?;
     allowed.install().map_err(allowlist::invalid("allow_files"))?;
+    // The memory backend can move nothing to disk, so all that a limit does there is to refuse writes.
+    if configuration.takes_default_limit && config.backend != Backend::Memory {
+        // The start reports a directory that cannot be written.
+        let data = (!no_data).then_some(config.data.as_path());
+        config.memory_limit = container::default_limit(Path::new("/sys/fs/cgroup"), data).unwrap_or_default();
+        if let Some(bytes) = config.memory_limit {
+            tracing::info!(mib = bytes >> 20, "the memory limit is a share of the container's; see --memory-limit");
+        }
+    }
+    if config.memory_limit.is_none() {
+        container::forget_default(&config.data);
+    }
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {
         ports.network = Arc::new(TcpFrom(from));
@@ -146,13 +151,7 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &T
     }
     builder = builder.http_hosts(settings.list(Setting::HttpHosts));
     let builder = tls::configure(builder, &settings)?;
-    let started = builder.start().await;
-    // A start that fails may have created the directory too.
-    let remembered = default_limit.iter().try_for_each(DefaultLimit::remember);
-    let grid = started?;
-    if let Err(error) = remembered {
-        tracing::warn!(%error, "later starts will have no memory limit unless --memory-limit is set");
-    }
+    let grid = builder.start().await?;
     telemetry.observe(&grid, &config);
     let scheme = if grid.node().acceptor().requires_tls() { "https" } else { "http" };
     let http = grid.http_address().map_or_else(String::new, |http| format!(", {scheme}://{http}"));

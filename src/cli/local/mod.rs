@@ -156,6 +156,8 @@ impl Peers {
             .arg("--data")
             .arg(directory.join(&peer.name))
             .env("KEYSTEAD_SAVEPOINT_DIR", directory.join("savepoints"))
+            // Each would take the share of a container that is meant for one peer.
+            .env("KEYSTEAD_MEMORY_LIMIT", "none")
             .env("RUST_LOG", "warn")
             .stdin(Stdio::piped())
             .stdout(log)

@@ -4,7 +4,9 @@
 //! that began with it.
 
 use crate::config::parse_size;
-use std::path::{Path, PathBuf};
+use crate::storage::disk::{Disk, StdDisk};
+use std::io;
+use std::path::Path;
 
 /// Where a container sees its own limit, with cgroup v2 and v1.
 const LIMIT_FILES: [&str; 2] = ["memory.max", "memory/memory.limit_in_bytes"];
@@ -18,32 +20,25 @@ const MARK: &str = "container-limit";
 /// Every directory in which a peer has started has this file.
 const IDENTITY: &str = "node";
 
-/// The limit that a peer takes from its container.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct DefaultLimit {
-    pub(super) bytes: u64,
-    /// The file that the data directory still needs.
-    mark: Option<PathBuf>,
+/// The limit for a peer that names none. `data` is `None` for a peer without data.
+pub(super) fn default_limit(cgroups: &Path, data: Option<&Path>) -> io::Result<Option<u64>> {
+    let read = |file: &&str| parse_size(std::fs::read_to_string(cgroups.join(file)).ok()?.trim()).ok();
+    let Some(container) = LIMIT_FILES.iter().find_map(read).filter(|bytes| *bytes < UNLIMITED) else { return Ok(None) };
+    if let Some(data) = data.filter(|data| !data.join(MARK).exists()) {
+        if data.join(IDENTITY).exists() {
+            return Ok(None);
+        }
+        StdDisk.create_dir_all(data)?;
+        std::fs::File::create(data.join(MARK))?;
+        StdDisk.sync_dir(data)?;
+    }
+    Ok(Some((container.saturating_sub(FIXED_BYTES) / 4 * 3).max(LEAST_BYTES)))
 }
 
-impl DefaultLimit {
-    /// `data` is `None` for a peer without data.
-    pub(super) fn find(cgroups: &Path, data: Option<&Path>) -> Option<Self> {
-        let read = |file: &&str| parse_size(std::fs::read_to_string(cgroups.join(file)).ok()?.trim()).ok();
-        let container = LIMIT_FILES.iter().find_map(read).filter(|bytes| *bytes < UNLIMITED)?;
-        let bytes = (container.saturating_sub(FIXED_BYTES) / 4 * 3).max(LEAST_BYTES);
-        let unmarked = data.filter(|data| !data.join(MARK).exists());
-        let is_older = unmarked.is_some_and(|data| data.join(IDENTITY).exists());
-        (!is_older).then(|| DefaultLimit { bytes, mark: unmarked.map(|data| data.join(MARK)) })
-    }
-
-    /// Makes later starts take the default too. Call it once the data directory exists.
-    pub(super) fn remember(&self) -> std::io::Result<()> {
-        self.mark.iter().try_for_each(|mark| {
-            std::fs::File::create(mark)?;
-            mark.parent().into_iter().try_for_each(|data| std::fs::File::open(data)?.sync_all())
-        })
-    }
+/// Notes that the directory runs without a limit.
+pub(super) fn forget_default(data: &Path) {
+    // It usually has no mark, and the start reports a directory that cannot be written.
+    drop(std::fs::remove_file(data.join(MARK)));
 }
 
 #[cfg(test)]
@@ -67,22 +62,20 @@ mod tests {
             ("memory/memory.limit_in_bytes", "9223372036854771712", None),
             ("memory.stat", "1", None),
         ] {
-            assert_eq!(
-                DefaultLimit::find(container(file, limit).path(), None).map(|it| it.bytes >> 20),
-                mib,
-                "{limit}"
-            );
+            assert_eq!(default_limit(container(file, limit).path(), None).unwrap().map(|it| it >> 20), mib, "{limit}");
         }
     }
 
     #[test]
     fn only_a_directory_that_began_with_the_default_keeps_it() {
         let cgroups = container("memory.max", "2147483648");
-        let [new, older] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let find = |data: &tempfile::TempDir| DefaultLimit::find(cgroups.path(), Some(data.path()));
-        let first = find(&new).unwrap();
-        [&new, &older].iter().for_each(|data| std::fs::write(data.path().join("node"), "").unwrap());
-        first.remember().unwrap();
-        assert_eq!([find(&new).map(|it| it.bytes), find(&older).map(|it| it.bytes)], [Some(first.bytes), None]);
+        let root = tempfile::tempdir().unwrap();
+        let (new, older) = (root.path().join("new"), root.path().to_owned());
+        let find = |data: &Path| default_limit(cgroups.path(), Some(data)).unwrap().map(|it| it >> 20);
+        assert_eq!(find(&new), Some(1440));
+        [&new, &older].iter().for_each(|data| std::fs::write(data.join("node"), "").unwrap());
+        assert_eq!([find(&new), find(&older)], [Some(1440), None]);
+        forget_default(&new);
+        assert_eq!(find(&new), None);
     }
 }

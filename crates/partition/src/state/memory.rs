@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
 /// The longest that applying an entry waits for memory. With this bound, a disk that fails checkpoints slows a peer
 /// down but never stops its log.
@@ -90,6 +90,8 @@ pub struct Memory {
     replicas: Mutex<BTreeMap<ReplicaKey, Weak<ReplicaState>>>,
     /// Permits to write or install a full state.
     pub(crate) whole: Semaphore,
+    /// KiB for the rows that steps read ahead.
+    ahead: Arc<Semaphore>,
     /// Throttles work on full states.
     pub ease: BackgroundThrottle,
     /// Counts.
@@ -117,6 +119,9 @@ impl Memory {
             files_changed: Notify::new(),
             spills_are_held: AtomicBool::new(false),
             whole: Semaphore::new(MAX_CONCURRENT_FULL_STATES),
+            ahead: Arc::new(Semaphore::new(
+                (limit.map_or(0, |limit| limit / 16).clamp(8 << 20, 256 << 20) >> 10) as usize,
+            )),
             replicas: Mutex::default(),
             ease: BackgroundThrottle::default(),
             stats: MemoryStats::default(),
@@ -174,6 +179,14 @@ impl Memory {
     #[doc(hidden)]
     pub fn timer_window(&self) -> usize {
         (self.evict_above() >> 15).clamp(1, 16_384) as usize
+    }
+
+    /// Lends room for rows that are read ahead, a permit for each KiB. It may be less than is wanted. All loans together
+    /// take a sixteenth of the limit, and at least 8 MiB.
+    #[doc(hidden)]
+    pub fn lend_for_reading_ahead(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let kib = bytes.div_ceil(1 << 10).min(self.ahead.available_permits());
+        self.ahead.clone().try_acquire_many_owned(kib as u32).ok()
     }
 
     /// Whether the keys in RAM, with this many more bytes of them, call for a move to disk.

@@ -13,6 +13,7 @@ use keystead_stream::engine::rows::{self, Table};
 use keystead_stream::engine::{Host, MapValue, Scope, StoredRow, TimerIndex};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The most states and sub-keys that a step counts.
 const MOST_SHAPES: usize = 8;
@@ -20,9 +21,13 @@ const MOST_SHAPES: usize = 8;
 const RECORDS_PER_READ: u64 = 16;
 /// Fewer keys rarely share a block.
 const LEAST_RECORDS: usize = 8;
-/// Beyond this many rows or bytes, a step reads its rows one by one.
-const MOST_ROWS: usize = 32_768;
+/// Beyond this many bytes, or what the peer lends it, a step reads its rows one by one.
 const MOST_BYTES: usize = 4 << 20;
+/// What a row takes in a batch besides its key and value.
+const ROW_OVERHEAD: usize = 112;
+
+/// The rows that a step has read ahead, and the memory that was lent for them.
+pub(super) type Ahead = (ReadAhead, OwnedSemaphorePermit);
 
 /// A state's id and a sub-key.
 type Shape = (u32, Vec<u8>);
@@ -37,14 +42,22 @@ pub(super) struct Habits {
 impl Habits {
     /// Reads ahead for the first `limit` records at most. Keep the result until the step has been applied, which looks
     /// up the rows that it writes.
-    pub fn read_ahead(&self, host: &ShardHost, input: &VecDeque<Received>, limit: usize) -> Result<Option<ReadAhead>> {
+    pub fn read_ahead(&self, host: &ShardHost, input: &VecDeque<Received>, limit: usize) -> Result<Option<Ahead>> {
         if self.shapes.is_empty() {
             return Ok(None);
         }
         // A step may end before its limit, because its output is full.
-        let limit = limit.min(2 * self.records + LEAST_RECORDS).min(MOST_ROWS / self.shapes.len());
-        let (mut wanted, mut buffer, mut bytes) = (Vec::new(), BytesMut::new(), 0);
+        let (limit, replica) = (limit.min(2 * self.records + LEAST_RECORDS), &host.rows.replica);
+        let (rows, bytes, _) = replica.size();
+        let row_bytes = ROW_OVERHEAD + bytes / rows.max(1);
+        let needed = (limit * self.shapes.len()).saturating_mul(row_bytes).min(MOST_BYTES);
+        let Some(loan) = replica.memory().lend_for_reading_ahead(needed) else { return Ok(None) };
+        let room = loan.num_permits() << 10;
+        let (mut wanted, mut buffer, mut taken) = (Vec::new(), BytesMut::new(), 0);
         for scope in scopes(input).take(limit).filter(|scope| host.slots.contains(&scope.slot)) {
+            if taken >= room {
+                break;
+            }
             for (id, sub) in &self.shapes {
                 let row = rows::key(Table::State, *id, scope, sub);
                 if buffer.capacity() < row.len() {
@@ -52,16 +65,13 @@ impl Habits {
                 }
                 buffer.extend_from_slice(&row);
                 wanted.push(buffer.split().freeze());
-                bytes += row.len();
-            }
-            if bytes >= MOST_BYTES {
-                break;
+                taken += row_bytes.max(ROW_OVERHEAD + row.len());
             }
         }
         if wanted.len() < LEAST_RECORDS {
             return Ok(None);
         }
-        host.rows.replica.read_ahead(wanted, MOST_BYTES).map_err(unavailable)
+        Ok(replica.read_ahead(wanted, room).map_err(unavailable)?.map(|ahead| (ahead, loan)))
     }
 
     /// Takes over what a step of this many records has read. One without records says nothing.

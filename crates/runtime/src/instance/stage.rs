@@ -8,7 +8,7 @@ use super::attempt::{Pass, Phase, Plan};
 use super::chunk_of;
 use super::follow::MapReader;
 use super::oversized::Oversized;
-use super::read_ahead::{Habits, Observed};
+use super::read_ahead::{Ahead, Habits, Observed};
 use crate::errors::unavailable;
 use crate::exchange::{Ack, PushRequest, Received, Settled};
 use crate::host::value_codec;
@@ -18,7 +18,6 @@ use crate::pool::Heartbeat;
 use crate::stored::{OutboxRow, ProgressRow};
 use keystead_base::clock::Instant;
 use keystead_base::types::{MapDescriptor, Value, ValueCodec};
-use keystead_partition::ReadAhead;
 use keystead_partition::executor::{Commit, MapWrite};
 use keystead_stream::engine::Role;
 use keystead_stream::engine::rows::Writes;
@@ -69,8 +68,8 @@ pub(super) struct RunningStage {
     /// Its last step left work that was due.
     pub is_behind: bool,
     pub habits: Habits,
-    /// The rows that the current step has read ahead.
-    pub ahead: Option<ReadAhead>,
+    /// Kept until the current step has been applied.
+    pub ahead: Option<Ahead>,
 }
 
 /// What follows when a stage's part of a step has been committed.

@@ -3,7 +3,6 @@
 #![allow(clippy::disallowed_methods)]
 
 use crate::common::{TIMEOUT, addresses, free_ports};
-use futures::TryStreamExt;
 use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::config::Backend;
@@ -149,18 +148,6 @@ async fn has_small_entries(client: &Client) {
     assert_eq!(client.size(MAP).await.expect("sized").entries, u64::from(SMALL_ENTRIES) - 1);
 }
 
-/// Scans read many rows of a slot in one pass.
-async fn scans_a_crowded_slot(client: &Client) {
-    let entries = Vec::from_iter((0..1500).map(|number| (format!("{{one}}{number:04}"), small(number))));
-    client.create_map("crowded", KeyCodec::Utf8, ValueCodec::Bytes, 0).await.expect("created");
-    for entries in entries.chunks(500) {
-        client.put_many("crowded", entries.to_vec()).await.expect("acknowledged");
-    }
-    let found = client.scan("crowded", "").map_ok(|(key, stored)| (String::from_utf8_lossy(&key).into(), stored.value));
-    assert_eq!(found.try_collect::<Vec<_>>().await.expect("scanned"), entries);
-    client.drop_map("crowded").await.expect("dropped");
-}
-
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = std::time::Instant::now() + TIMEOUT;
     while !holds() {
@@ -186,7 +173,6 @@ async fn keys_beyond_the_limit_move_to_disk_and_damaged_files_are_rebuilt_from_o
     assert!(client.delete(MAP, key(7)).await.expect("deleted").existed);
     until("moved", || peers.iter().all(|peer| metric(peer, "on_disk_replicas") == 4)).await;
     assert!(peers.iter().all(|peer| metric(peer, "memory_used_bytes") < LIMIT));
-    scans_a_crowded_slot(&client).await;
 
     let files = |extension: &str| {
         let files = std::fs::read_dir(dir.path().join("n0/trees")).expect("listed").flatten().map(|it| it.path());

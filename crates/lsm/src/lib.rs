@@ -33,7 +33,7 @@ pub use gaps::Gap;
 pub use loader::Loader;
 pub use merge::Merge;
 pub use read::{Limit, Range, Reader, Scan};
-pub use store::{Stats, Store};
+pub use store::{Family, Stats, Store};
 pub use tree::{Flush, Tree};
 
 // For the test disk of the storage crate.

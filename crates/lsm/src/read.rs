@@ -5,6 +5,7 @@ use crate::gaps::{Gap, MemtableId};
 use crate::memtable::Memtable;
 use crate::merged::{self, Layer};
 use crate::run::{Caching, Cursor, Place};
+use crate::store::Family;
 use crate::version::{Files, Version};
 use bytes::Bytes;
 use keystead_base::error::Result;
@@ -104,7 +105,15 @@ pub struct Scan {
     pub(crate) frozen: Vec<Arc<Memtable>>,
     pub(crate) version: Version,
     pub(crate) memtable: MemtableId,
+    pub(crate) family: Family,
     pub(crate) reports_any_gap: bool,
+}
+
+/// Whether a range that begins with a prefix and ends before `to` has only keys with that prefix.
+fn ends_within(to: &[u8], prefix: &[u8]) -> bool {
+    // The least key above all of those ends at the prefix's last byte that can be raised.
+    let last = prefix.iter().rposition(|byte| *byte != u8::MAX);
+    to.starts_with(prefix) || last.is_some_and(|last| to.split_last() == Some((&(prefix[last] + 1), &prefix[..last])))
 }
 
 impl Scan {
@@ -125,7 +134,11 @@ impl Scan {
         }
         let mut layers = vec![Layer::of(self.active.iter().map(|(key, value)| (&key[..], value.as_deref())))];
         layers.extend(self.frozen.iter().rev().map(|frozen| Layer::of(frozen.range(&from, &to, is_descending))));
+        let family = (self.family)(&from).filter(|family| !is_descending && ends_within(&to, family)).map(filter::hash);
         for run in self.version.runs.iter() {
+            if !family.map_or(Ok(true), |hash| run.may_have_family(&from, hash))? {
+                continue;
+            }
             let start = if is_descending { &to } else { &from };
             layers.push(Layer::Run(Cursor::seek(run, start, is_descending, Caching::Keep)?));
         }

@@ -4,7 +4,7 @@
 //! run    = group* | top
 //! group  = data block* | index | filter
 //! index  = a block that maps the last key of each data block to its handle
-//! filter = a block with one entry, whose value is the Bloom filter of the group's keys
+//! filter = a block with one entry, whose value is the Bloom filter of the group's keys and their families
 //! top    = a block that maps the last key of each group to the handles of its index and its filter
 //! ```
 //!
@@ -157,6 +157,13 @@ impl Run {
         };
         let found = data.seek(key).filter(|at| data.key(*at) == key);
         Ok(found.map(|at| data.value(at).map(Bytes::copy_from_slice)))
+    }
+
+    /// Whether the first entry from `key` on may be of the family with this hash.
+    pub(crate) fn may_have_family(&self, key: &[u8], hash: u64) -> Result<bool> {
+        let Some(group) = self.top.seek(key) else { return Ok(false) };
+        let filter = self.block(self.handle(&self.top, group, 1)?, Caching::Keep)?;
+        Ok(filter::may_contain(filter.value(0).unwrap_or_default(), hash))
     }
 
     /// Reads a block again that has failed before. If the disk still cannot give it, the run counts as damaged.

@@ -42,6 +42,10 @@ pub struct Stats {
     pub blocks_read: AtomicU64,
 }
 
+/// The prefix that a key shares with the others of its family, if it has one. Every key with that prefix must be of that
+/// family. Filters list families too, so that a scan within one skips most runs. That makes it part of the files' format.
+pub type Family = fn(&[u8]) -> Option<&[u8]>;
+
 /// A tree's id and a row's key.
 pub(crate) type RowKey = (u64, Box<[u8]>);
 
@@ -89,6 +93,7 @@ fn cache<K: Eq + Hash, V: Clone, W: Weighter<K, V> + Clone>(
 pub struct Store {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
+    pub(crate) family: Family,
     /// Runs with lower numbers are of earlier processes.
     first_number: u64,
     next_number: AtomicU64,
@@ -140,10 +145,11 @@ impl Store {
     ///
     /// # Errors
     /// `DiskFailed`.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: u64) -> Result<Arc<Self>> {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: u64, family: Family) -> Result<Arc<Self>> {
         let mut store = Store {
             disk,
             dir: dir.to_owned(),
+            family,
             first_number: 0,
             next_number: AtomicU64::new(0),
             blocks: cache(cache_bytes / 4 * 3, 3 << 10, ByBytes)?,

@@ -28,6 +28,11 @@ fn range(from: &[u8], to: &[u8], is_descending: bool) -> Range {
     Range { from: from.to_vec(), to: to.to_vec(), is_descending }
 }
 
+/// The first two bytes, unless the key begins with 0.
+fn family(key: &[u8]) -> Option<&[u8]> {
+    key.get(..2).filter(|family| family[0] != 0)
+}
+
 fn numbered(number: u32) -> [u8; 4] {
     number.to_be_bytes()
 }
@@ -41,7 +46,7 @@ struct Harness {
 
 impl Harness {
     fn on(disk: TestDisk, cache_bytes: u64) -> Self {
-        let store = Store::open(Arc::new(disk.clone()), Path::new(DIR), cache_bytes).unwrap();
+        let store = Store::open(Arc::new(disk.clone()), Path::new(DIR), cache_bytes, family).unwrap();
         let tree = match Tree::open(&store, KEY).unwrap() {
             Some((tree, _)) => tree,
             None => store.remove_abandoned(KEY).and_then(|()| Loader::new(&store, KEY)?.finish()).unwrap(),
@@ -151,6 +156,11 @@ fn a_tree_reads_as_a_sorted_map_while_it_is_flushed_and_merged() {
                     assert_eq!(reader.get_and_cache(&key).unwrap().map(Vec::from), value, "{seed} {step}");
                 }
                 70..88 => {
+                    let other = match (&key[..], random.random_range(0..4)) {
+                        ([first, second, ..], 0) => vec![*first, second + 1],
+                        ([first, second, ..], 1) => [&[*first, *second], &other[..]].concat(),
+                        _ => other,
+                    };
                     let range = range(&key, &other, random.random_bool(0.3));
                     let limit = Limit { rows: random.random_range(0..30), bytes: 1 << random.random_range(2..20) };
                     let begun = (expected(&harness.rows, &range, limit), harness.tree.scan(range, limit));
@@ -233,7 +243,7 @@ fn any_damaged_byte_is_an_error_and_is_found_again_when_the_tree_is_reopened() {
     }
     let run = harness.files().into_iter().find(|name| name.ends_with(".run")).unwrap();
     harness.disk.remove(&Path::new(DIR).join(run)).unwrap();
-    let store = Store::open(Arc::new(harness.disk.clone()), Path::new(DIR), 0).unwrap();
+    let store = Store::open(Arc::new(harness.disk.clone()), Path::new(DIR), 0, family).unwrap();
     assert_eq!(Tree::open(&store, KEY).err().map(|error| error.code), Some(Code::CorruptRow));
 }
 
@@ -243,7 +253,7 @@ fn runs_without_a_manifest_stay_until_they_are_given_up() {
     harness.write(b"key", Some(b"value"));
     harness.flush().unwrap();
     harness.disk.remove(Path::new("trees/3-7.manifest")).unwrap();
-    let store = Store::open(Arc::new(harness.disk.clone()), Path::new(DIR), 0).unwrap();
+    let store = Store::open(Arc::new(harness.disk.clone()), Path::new(DIR), 0, family).unwrap();
     assert!(Tree::open(&store, KEY).unwrap().is_none());
     assert_eq!(harness.files(), ["3-7.3.run"]);
     let _begun = Loader::new(&store, KEY).unwrap();
@@ -255,7 +265,7 @@ fn runs_without_a_manifest_stay_until_they_are_given_up() {
 fn a_large_run_is_read_in_both_directions_and_ram_holds_little_of_it() {
     const ROWS: u32 = 20_000;
     let disk = TestDisk::default();
-    let store = Store::open(Arc::new(disk.clone()), Path::new(DIR), 0).unwrap();
+    let store = Store::open(Arc::new(disk.clone()), Path::new(DIR), 0, family).unwrap();
     let mut loader = Loader::new(&store, KEY).unwrap();
     for at in 0..ROWS {
         loader.push(&numbered(4 * at), &numbered(at)).unwrap();
@@ -276,6 +286,29 @@ fn a_large_run_is_read_in_both_directions_and_ram_holds_little_of_it() {
     (0..ROWS).for_each(|at| assert_eq!(harness.tree.reader().get(&numbered(4 * at + 2)).unwrap(), None));
     let blocks = harness.store.stats.blocks_read.load(Relaxed) - before;
     assert!(blocks < u64::from(ROWS) / 10, "the filters let {blocks} absent keys pass");
+}
+
+#[test]
+fn a_scan_within_a_family_skips_the_runs_without_it() {
+    let mut harness = Harness::on(TestDisk::default(), 0);
+    for run in 1..=5 {
+        // The last family spans several groups.
+        let keys = (0..=255)
+            .step_by(5)
+            .flat_map(|second| (0..if second == 255 { 5000 } else { 3 }).map(move |at| (second, at)));
+        keys.for_each(|(second, at)| harness.write(&[&[run, second][..], &numbered(at)].concat(), Some(b"value")));
+        harness.write(&[9, run], Some(b""));
+        harness.flush().unwrap();
+    }
+    let scan = |from: &[u8], to: &[u8]| {
+        let before = harness.store.stats.blocks_read.load(Relaxed);
+        let (rows, _) = harness.tree.scan(range(from, to, false), Limit::rows(3)).run().unwrap();
+        (rows.len(), harness.store.stats.blocks_read.load(Relaxed) - before)
+    };
+    // A filter for each run, and an index and a data block for the one that has rows.
+    assert_eq!([scan(&[3, 6], &[3, 7]), scan(&[3, 5], &[3, 6])], [(0, 5), (3, 7)]);
+    assert_eq!(scan(&[&[3, 255][..], &numbered(4000)].concat(), &[4]), (3, 7));
+    assert_eq!([scan(&[3, 6], &[3, 11]).0, scan(&[9, 2], &[9, 3]).0], [3, 1]);
 }
 
 #[test]
@@ -352,8 +385,8 @@ fn the_files_have_golden_bytes() {
 }
 
 const GOLDEN_RUN: &str = "676f6e656b657976616c75650400000004000080070000000c00000002000000014619e86b65790000000000\
-    00000024000000030000000f0000000100000040ef9021000000000000000000000000000000000000180000000000000800000000000000\
-    80080420000000000008000010000000040000000000000040000000000080000000004000000001000000b521e13a6b6579240000000000\
+    00000024000000030000000f0000000100000040ef9021000400000000000000000000020000000000180400000000800800000002002000\
+    800c04200000000000088001100000000400000000800000c00000000000c0000000004000000001000000379b37fb6b6579240000000000\
     00001f000000430000000000000050000000030000001b000000010000007acf385a";
 const GOLDEN_MANIFEST: &str = "4b5354524545010010000000000000000200000004000000000000001c000000000000009300000000000000\
     2b00000003000000000000000c0000000000000084000000000000002c0000006d657461482b340c";

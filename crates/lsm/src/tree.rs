@@ -111,7 +111,8 @@ impl Tree {
             active.push((Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice)));
         }
         let (frozen, version) = (self.frozen.clone(), self.files.current());
-        Scan { range, limit, active, frozen, version, memtable: (self.files.id, self.freezes), reports_any_gap: false }
+        let (memtable, family) = ((self.files.id, self.freezes), self.files.store.family);
+        Scan { range, limit, active, frozen, version, memtable, family, reports_any_gap: false }
     }
 
     /// Lets later scans skip a range, unless a row may have been put there since its scan.

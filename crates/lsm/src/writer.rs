@@ -52,9 +52,15 @@ impl RunWriter {
         if last.is_some_and(|last| last >= key) || bytes > block::MAX_BYTES - BLOCK_BYTES {
             return Err(Error::internal("a row of a run is out of order or too large"));
         }
+        // A key that is its family's prefix is the first of it, and stands for it.
+        let is_listed = |family: &[u8]| {
+            family.len() == key.len() || !self.hashes.is_empty() && last.is_some_and(|last| last.starts_with(family))
+        };
+        let family = (self.file.store.family)(key).filter(|family| !is_listed(family));
         self.entry_bytes += bytes as u64;
         self.data.push((key, value));
         self.hashes.push(filter::hash(key));
+        self.hashes.extend(family.map(filter::hash));
         if self.data.bytes() >= BLOCK_BYTES {
             self.end_block();
             if self.index.bytes() >= BLOCK_BYTES || self.hashes.len() >= GROUP_KEYS {

@@ -45,6 +45,8 @@ pub use operations::{check_entry, check_key};
 pub use sessions::{Admission, SessionLimits, Sessions};
 pub use state::capture::Capture;
 pub use state::cold::{Pinned, SweepCursor};
+#[doc(hidden)]
+pub use state::disk::open_store;
 pub use state::feed::{Compacted, Feed, FeedChange, FeedLimits, FeedPage, FeedPool};
 pub use state::indexes::MapSize;
 pub use state::memory::{Memory, MemoryLimit, MemoryStats};

@@ -195,7 +195,7 @@ async fn open_spool(ports: &Ports, data: &Path) -> Result<SpoolDir> {
 async fn open_trees(ports: &Ports, settings: &NodeSettings) -> Result<Arc<Store>> {
     let (disk, dir, cache) =
         (ports.disk.clone(), settings.data.join("trees"), Memory::cache_bytes(settings.memory.bytes));
-    run_on(&ports.threads, ThreadKind::Backend, move || Store::open(disk, &dir, cache)).await?
+    run_on(&ports.threads, ThreadKind::Backend, move || keystead_partition::open_store(disk, &dir, cache)).await?
 }
 
 async fn open_log(ports: &Ports, settings: &NodeSettings, identity: &Identity) -> Result<(SharedLog, Recovery)> {

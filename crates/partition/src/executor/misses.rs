@@ -32,8 +32,8 @@ fn session_of(job: &QueuedJob) -> Option<SessionId> {
 }
 
 impl Misses {
-    pub(super) fn held(&self) -> &VecDeque<BoxedJob> {
-        &self.held
+    pub(super) fn held(&self) -> usize {
+        self.held.len()
     }
 
     /// Whether a newer command has to stay behind a held one.

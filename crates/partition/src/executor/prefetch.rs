@@ -23,7 +23,10 @@ impl Run {
         }
         let passed = jobs.iter().take_while(|job| job.has_passed).count();
         self.hold_misses(jobs);
-        // These have waited already, and their rows may have left RAM meanwhile. Now the whole turn waits.
+        if self.replica.is_on_disk() {
+            return Ok((None, VecDeque::new()));
+        }
+        // These have waited already, and their values may have been evicted again. Now the whole turn waits.
         let (cold, commands) = self.cold_rows(jobs.iter().take(passed));
         let later = if commands < passed { jobs.split_off(commands) } else { VecDeque::new() };
         if cold.is_empty() {
@@ -47,16 +50,26 @@ impl Run {
     }
 
     fn hold_misses(&mut self, jobs: &mut VecDeque<BoxedJob>) {
+        // Without a running load nothing is held yet, so the next one is for the first commands that are held here.
+        let (mut cold, mut commands) = (Vec::new(), 0);
+        let mut room = if self.misses.is_loading() { 0 } else { self.replica.memory().load_bytes() };
         for mut job in std::mem::take(jobs) {
-            if !job.has_passed && (self.misses.holds_up(&job) || self.cold_rows_of(&job).next().is_some()) {
-                self.misses.hold(job);
-            } else {
+            let is_behind = !job.has_passed && self.misses.holds_up(&job);
+            let is_examined = !job.has_passed && (room > 0 || !is_behind);
+            let missing = if is_examined { Vec::from_iter(self.cold_rows_of(&job)) } else { Vec::new() };
+            if !is_behind && missing.is_empty() {
                 job.has_passed = true;
                 jobs.push_back(job);
+                continue;
+            }
+            self.misses.hold(job);
+            if room > 0 {
+                room = room.saturating_sub(missing.iter().map(|(_, len)| len).sum());
+                cold.extend(missing.into_iter().map(|(row, _)| row));
+                commands += 1;
             }
         }
-        if !self.misses.is_loading() && !self.misses.held().is_empty() {
-            let (cold, commands) = self.cold_rows(self.misses.held().iter());
+        if commands > 0 {
             let load = self.load(cold);
             self.misses.begin(Box::pin(async move { drop(load.await) }), commands);
         }

@@ -221,7 +221,7 @@ impl Run {
             if self.replica.check().is_err() {
                 return Ended::ProposalFailed;
             }
-            let held = self.misses.held().len();
+            let held = self.misses.held();
             let waiting = if self.repartition.is_open() { held + backlog.len() + jobs.len() } else { 0 };
             self.meter.observe(waiting, self.config.max_turn);
             self.meter.note_taken(backlog.len());

@@ -135,7 +135,7 @@ impl Three {
             let backend = Arc::new(MemoryBackend::open(disk.clone(), path.join("state")).expect("opens"));
             let key = ReplicaKey { group: GROUP, replica: id };
             let account = if id == 1 { memory.clone() } else { Memory::new(None) };
-            account.keep_store(keystead_lsm::Store::open(disk, &path.join("trees"), 1 << 20).expect("opens"));
+            account.keep_store(crate::open_store(disk, &path.join("trees"), 1 << 20).expect("opens"));
             let state = ReplicaState::load(key, backend, slow.clone(), account).expect("loads");
             let seen = Arc::new(TestTransport(
                 NodeId(id),

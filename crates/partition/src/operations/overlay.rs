@@ -5,11 +5,13 @@ use super::user_code::{EntryPosition, PAGE_BYTES, Page, SlotView};
 use crate::rows;
 use crate::state::expiry::is_expired;
 use crate::state::indexes::Indexes;
+use crate::state::read::Scanned;
 use crate::state::replica::ReplicaState;
 use crate::watch::replicated_map::MapCopy;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, MapDescriptor, MapId, SLOTS, Slot, StoredValue};
+use keystead_lsm::Limit;
 use keystead_repartition::Courier;
 use keystead_transactions::Links;
 use std::collections::{BTreeMap, BTreeSet};
@@ -275,6 +277,21 @@ impl View {
         }
     }
 
+    /// The next unexpired rows for a page, and the row after which to go on if there may be more.
+    fn page_step(&self, prefix: &[u8], after: Option<&[u8]>, room: Limit) -> Result<Scanned> {
+        let overlaid = self.pending.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).next();
+        // On disk each step searches every file, so one takes all that fits.
+        if self.replica.is_on_disk() && !overlaid.is_some_and(|(row, _)| row.starts_with(prefix)) {
+            let (mut rows, last) = self.replica.page_with_prefix(prefix, after, room)?;
+            rows.retain(|(row, value)| !self.hides(row, Indexes::expiry_of(row, value)));
+            return Ok((rows, last));
+        }
+        let wanted = PAGE_STEP.min(room.rows);
+        let rows = self.scan_rows(prefix, after, wanted)?;
+        let last = rows.last().filter(|_| rows.len() == wanted).map(|(row, _)| row.clone());
+        Ok((rows, last))
+    }
+
     fn scan_layers(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
         let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
         let overlaid = || {
@@ -335,29 +352,25 @@ impl SlotView for View {
     fn page(&self, slots: (Slot, Slot), map: &str, after: Option<&EntryPosition>, limit: usize) -> Result<Page> {
         let map = self.named(map)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        let (first, step) = (after.map_or(slots.0, |(slot, _)| *slot), self.step_on_disk(map.id).unwrap_or(PAGE_STEP));
+        let first = after.map_or(slots.0, |(slot, _)| *slot);
         for slot in (first.0..=slots.1.0).map(Slot) {
             let prefix = rows::map_prefix(slot, map.id, b"");
             let mut from = after.filter(|(at, _)| *at == slot).map(|(_, key)| rows::map_row(slot, map.id, key));
             loop {
-                let wanted = step.min(limit - entries.len());
-                if wanted == 0 || bytes >= PAGE_BYTES {
+                if entries.len() == limit || bytes >= PAGE_BYTES {
                     return Ok(Page { entries, more: true });
                 }
-                let rows = self.scan_rows(&prefix, from.as_deref(), wanted)?;
-                let ended = rows.len() < wanted;
-                for (at, (row, value)) in rows.iter().enumerate() {
-                    if at >= PAGE_STEP && bytes >= PAGE_BYTES {
-                        return Ok(Page { entries, more: true });
-                    }
+                let room = Limit { rows: limit - entries.len(), bytes: PAGE_BYTES - bytes };
+                let (rows, last) = self.page_step(&prefix, from.as_deref(), room)?;
+                for (row, value) in &rows {
                     bytes += row.len() + value.len();
                     let (key, stored) = decode_entry(row, value)?;
                     entries.push(((slot, key), stored));
                 }
-                if ended {
+                from = last;
+                if from.is_none() {
                     break;
                 }
-                from = rows.into_iter().last().map(|(row, _)| row);
             }
         }
         Ok(Page { entries, more: false })

@@ -46,7 +46,11 @@ impl View {
     ) -> Result<()> {
         let mut after = after.map(|key| rows::map_row(slot, map, key));
         let may_hide = self.may_hide();
-        let most = self.step_on_disk(map).unwrap_or(WALK_ROWS);
+        let size = self.replica.map_size(map);
+        let most = match self.replica.is_on_disk() {
+            true => (WALK_BYTES * size.entries / size.bytes.max(1)).clamp(1, WALK_ROWS as u64) as usize,
+            false => WALK_ROWS,
+        };
         while slot <= until {
             let of_slot = rows::map_prefix(slot, map, prefix);
             // A caller's key may sort before the prefix.
@@ -78,12 +82,6 @@ impl View {
             }
         }
         Ok(())
-    }
-
-    /// How many of a map's rows to read at a time, if they are on disk. There each step searches every file.
-    pub(super) fn step_on_disk(&self, map: MapId) -> Option<usize> {
-        let size = self.replica.is_on_disk().then(|| self.replica.map_size(map))?;
-        Some((WALK_BYTES * size.entries / size.bytes.max(1)).clamp(1, WALK_ROWS as u64) as usize)
     }
 
     /// Rows that start with `prefix`, after `after`, in order, at most `limit`, with their lengths.

@@ -5,14 +5,14 @@ pub(crate) mod cells;
 pub(crate) mod changed;
 pub(crate) mod checkpoint;
 pub(crate) mod cold;
-mod disk;
+pub(crate) mod disk;
 pub(crate) mod expiry;
 pub(crate) mod feed;
 pub(crate) mod force_recovery;
 pub(crate) mod indexes;
 pub(crate) mod memory;
 mod pages;
-mod read;
+pub(crate) mod read;
 pub(crate) mod replica;
 pub(crate) mod snapshot;
 

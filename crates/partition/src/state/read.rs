@@ -15,7 +15,7 @@ use keystead_lsm::{Limit, Range};
 use std::ops::Bound;
 
 /// Rows with their values, and where to resume.
-type Scanned = (Vec<(Bytes, Bytes)>, Option<Bytes>);
+pub(crate) type Scanned = (Vec<(Bytes, Bytes)>, Option<Bytes>);
 
 /// A scan of a replica on disk that is only for keys and lengths takes this many bytes of rows at a time.
 const PAGE_BYTES: usize = 1 << 20;
@@ -181,16 +181,19 @@ impl ReplicaState {
         Ok((page, limit.is_reached()))
     }
 
+    /// The rows of a replica on disk that have a prefix and follow `after`, and where to resume if the limit has ended them.
+    pub(crate) fn page_with_prefix(&self, prefix: &[u8], after: Option<&[u8]>, limit: Limit) -> Result<Scanned> {
+        let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
+        let (page, has_more) = self.page_on_disk(with_prefix(prefix, from), limit)?;
+        let next = page.last().filter(|_| has_more).map(|(row, _)| row.clone());
+        Ok((page, next))
+    }
+
     /// The rows after `cursor`, and where to resume; `None` at the end. Blocks for cold rows and does not cache them.
     pub fn scan_from(&self, cursor: Option<&[u8]>, max_rows: usize, max_bytes: usize) -> Result<Scanned> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         let limit = Limit { rows: max_rows, bytes: max_bytes };
-        let on_disk = || {
-            let (page, has_more) = self.page_on_disk(with_prefix(&[], from), limit)?;
-            let next = page.last().filter(|_| has_more).map(|(row, _)| row.clone());
-            Ok((page, next))
-        };
-        self.either(|| self.page_in_ram(from, limit), on_disk)
+        self.either(|| self.page_in_ram(from, limit), || self.page_with_prefix(&[], cursor, limit))
     }
 
     fn page_in_ram(&self, from: Bound<&[u8]>, mut limit: Limit) -> Result<Scanned> {

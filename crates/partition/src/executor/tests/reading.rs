@@ -135,3 +135,30 @@ async fn a_barrier_returns_the_revision_of_an_in_flight_write() {
     let ReplyBody::Written { revision, .. } = answer(write).await.expect("written").body else { panic!("no write") };
     assert_eq!(answer(barrier).await.expect("passed").body, ReplyBody::Revision(revision));
 }
+
+/// It takes the values of a slot in one pass, from the files and from RAM.
+#[tokio::test]
+async fn a_scan_of_a_replica_on_disk_has_every_entry_once() {
+    let three = Three::start(ExecutorConfig::default()).await;
+    let entry = |number: u32| (Bytes::from(format!("{{one}}{number:03}")), Value::utf8(number.to_string()));
+    for parity in 0..2 {
+        let entries = (parity..600).step_by(2).map(entry).collect();
+        let write = request(Op::PutMany { map: "m".into(), entries }, None);
+        answer(three.ask(write, later()).expect("taken")).await.expect("written");
+        if parity == 0 {
+            three.states[0].spill().await.expect("moved");
+        }
+    }
+    let (mut found, mut from, until) = (Vec::new(), None, keystead_base::types::Slot(16_383));
+    loop {
+        let scan = Op::Scan { map: "m".into(), prefix: Bytes::new(), from, until, limit: 299, max_bytes: 1 << 20 };
+        let reply = answer(three.ask(request(scan, None), later()).expect("taken")).await.expect("scanned");
+        let ReplyBody::Page { entries, next } = reply.body else { panic!("{reply:?}") };
+        found.extend(entries.into_iter().map(|(key, stored)| (key, stored.value)));
+        from = next;
+        if from.is_none() {
+            break;
+        }
+    }
+    assert_eq!(found, Vec::from_iter((0..600).map(entry)));
+}

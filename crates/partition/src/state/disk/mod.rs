@@ -30,7 +30,11 @@ use super::replica::ReplicaState;
 use crate::rows;
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
-use keystead_lsm::Tree;
+use keystead_lsm::{Store, Tree};
+use keystead_storage::disk::Disk;
+use keystead_stream::engine::rows::{self as stream_rows, Table};
+use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 const EXPIRY: u8 = 0xE0;
@@ -60,9 +64,24 @@ fn expiry_key(expires_ms: u64, row: &[u8]) -> Vec<u8> {
     [&[EXPIRY][..], &expires_ms.to_be_bytes(), row].concat()
 }
 
+/// The rows of one key in one state of a pipeline, which joins, lists and maps scan.
+fn family(key: &[u8]) -> Option<&[u8]> {
+    key.get(2).filter(|table| **table == Table::State as u8 && key[0] < EXPIRY)?;
+    stream_rows::split(key).map(|(_, sub)| &key[..key.len() - sub.len()])
+}
+
+/// Opens the directory of a peer's replicas on disk, with caches of this many bytes. Blocks.
+///
+/// # Errors
+/// `DiskFailed`.
+#[doc(hidden)]
+pub fn open_store(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: u64) -> Result<Arc<Store>> {
+    Store::open(disk, dir, cache_bytes, family)
+}
+
 /// `None` unless the row is a timer's.
 fn timer_key(row: &[u8]) -> Option<Vec<u8>> {
-    keystead_stream::engine::rows::timer_order(row).map(|order| [&[TIMERS], &order[..]].concat())
+    stream_rows::timer_order(row).map(|order| [&[TIMERS], &order[..]].concat())
 }
 
 impl State {

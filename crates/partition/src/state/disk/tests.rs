@@ -3,13 +3,16 @@
 use crate::entry::{Batch, Marker, PartitionEntry, RowWrite};
 use crate::state::checkpoint::{FuzzyScan, Position};
 use crate::state::snapshot::encode_chunk;
-use crate::{MapSize, Memory, MemoryLimit, ReplicaMachine, ReplicaState, rows};
+use crate::{
+    EntryPosition, MapDirectory, MapSize, Memory, MemoryLimit, ReplicaMachine, ReplicaState, SlotView, View, rows,
+};
 use bytes::Bytes;
 use futures::FutureExt;
 use keystead_base::clock::SystemThreads;
 use keystead_base::error::{Code, Result};
-use keystead_base::types::{GroupId, MapId, RunId, SessionId, Slot, StoredValue, Value};
-use keystead_lsm::Store;
+use keystead_base::types::{
+    GroupId, KeyCodec, MapDescriptor, MapId, MapSpec, RunId, SessionId, Slot, StoredValue, Value, ValueCodec,
+};
 use keystead_raft::{Committed, LogId, Machine, StoredMembership};
 use keystead_storage::backend::{ReplicaKey, SledConfig, StateBackend, open_durable_sled};
 use keystead_storage::disk::StdDisk;
@@ -35,7 +38,7 @@ struct Harness {
 
 fn load(dir: &Path, key: ReplicaKey, backend: &Arc<dyn StateBackend>, limit: MemoryLimit) -> Result<Arc<ReplicaState>> {
     let memory = Memory::new(limit);
-    memory.keep_store(Store::open(Arc::new(StdDisk), &dir.join("trees"), 16 << 10)?);
+    memory.keep_store(super::open_store(Arc::new(StdDisk), &dir.join("trees"), 16 << 10)?);
     ReplicaState::load(key, backend.clone(), Arc::new(SystemThreads), memory)
 }
 
@@ -155,6 +158,35 @@ impl Harness {
         assert_eq!(state.expired(now_ms, 4), due);
         assert!(!due.is_empty() || state.next_expiry().is_none_or(|at| at > now_ms), "the executor would spin");
         assert_eq!(state.memory().used(), state.held_bytes() as u64);
+        self.check_pages(now_ms);
+    }
+
+    /// Reads a map as SQL does, two entries at a time.
+    fn check_pages(&self, now_ms: u64) {
+        let view = View::new(self.state.clone(), Arc::new(FirstMap)).at(now_ms);
+        let (mut found, mut more) = (Vec::<(EntryPosition, StoredValue)>::new(), true);
+        while more {
+            let page = view.page((Slot(0), Slot(2)), "m", found.last().map(|(at, _)| at), 2).unwrap();
+            assert!(page.entries.len() <= 2);
+            more = page.more;
+            found.extend(page.entries);
+        }
+        let of_map = self.rows.iter().filter(|(row, _)| row[2] == 1 && row[6] == 1);
+        let entries =
+            of_map.map(|(row, it)| ((Slot(row[1].into()), row.slice(7..8)), StoredValue::decode(it).unwrap()));
+        assert_eq!(found, Vec::from_iter(entries.filter(|(_, it)| it.expires_ms == 0 || it.expires_ms > now_ms)));
+    }
+}
+
+struct FirstMap;
+
+impl MapDirectory for FirstMap {
+    fn map(&self, name: &str) -> Option<MapDescriptor> {
+        Some(MapSpec::new(name, KeyCodec::Bytes, ValueCodec::Bytes).descriptor(MapId(1)))
+    }
+
+    fn partitions(&self) -> u32 {
+        1
     }
 }
 
@@ -289,4 +321,15 @@ async fn a_checkpoint_that_an_earlier_release_wrote_afterwards_wins() {
     harness.restart(TIGHT).await;
     assert!(harness.files().is_empty());
     harness.check(&row(3), 9);
+}
+
+/// Stored filters depend on it.
+#[test]
+fn families_have_golden_prefixes() {
+    let state = b"\x00\x07\x06\x00\x00\x00\x09\x02ab";
+    assert_eq!(super::family(&[&state[..], b"sub"].concat()), Some(&state[..]));
+    assert_eq!(super::family(state), Some(&state[..]));
+    for other in [&state[..9], b"\x00\x07\x07\x00\x00\x00\x09\x02ab", b"\xE1\x07\x06\x00\x00\x00\x09\x02ab"] {
+        assert_eq!(super::family(other), None);
+    }
 }

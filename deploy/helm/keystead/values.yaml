@@ -28,7 +28,7 @@ storage:
   # By default the cluster's default class.
   className: ""
 
-# The RAM for state. Allow twice as much plus 160 MiB in `resources`.
+# Allow at least 1.25 times as much in `resources`. What is left serves as the page cache.
 memoryLimit: 1GiB
 resources:
   requests: {cpu: "1", memory: 2Gi}
@@ -40,7 +40,7 @@ noData:
   replicas: 0
   # The RAM for state, of which copies of replicated maps may take a quarter.
   memoryLimit: 256MiB
-  # Allow twice `memoryLimit` plus 160 MiB, and 256 MiB for batch queries.
+  # Allow `memoryLimit` and 450 MiB.
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}

@@ -49,9 +49,10 @@ impl DiskKeeper {
                 clock::sleep(PERIOD).await;
                 continue;
             };
+            self.memory.set_spilling(true);
             let ((rows, bytes, _), moved) = (state.size(), state.spill().await);
             drop(state);
-            self.memory.made_room();
+            self.memory.set_spilling(false);
             let has_failed = moved.as_ref().is_err_and(|it| !matches!(it.code, Code::ShuttingDown | Code::Overloaded));
             self.cannot_spill.store(has_failed, Relaxed);
             match &moved {

@@ -20,6 +20,8 @@ pub(crate) type Changes = BTreeMap<Bytes, Option<Bytes>>;
 struct Recorded {
     changes: Changes,
     bytes: usize,
+    /// `apply` should wait while the changes take more.
+    holds_up_above: Option<usize>,
 }
 
 /// The captures of one replica. An installed snapshot replaces them along with the rows.
@@ -34,6 +36,13 @@ impl Captures {
         if !self.0.is_empty() {
             self.record(row, value);
         }
+    }
+
+    pub(super) fn hold_up_writes(&self) -> bool {
+        self.0.iter().filter_map(|(recorded, _)| recorded.upgrade()).any(|recorded| {
+            let recorded = recorded.lock().unwrap_or_else(PoisonError::into_inner);
+            recorded.holds_up_above.is_some_and(|most| recorded.bytes > most)
+        })
     }
 
     fn record(&mut self, row: &[u8], value: Option<&[u8]>) {
@@ -63,6 +72,11 @@ impl Capture {
         Capture { replica: replica.clone(), recorded }
     }
 
+    /// For a move to disk: slows the replica's writes while more than this many bytes of changes wait.
+    pub(super) fn hold_up_writes_above(&self, bytes: usize) {
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner).holds_up_above = Some(bytes);
+    }
+
     /// The changes since the last call that returned any, if they take at least `min_bytes`. They end between two log
     /// entries.
     pub fn take(&self, min_bytes: usize) -> Result<Changes> {
@@ -77,6 +91,10 @@ impl Capture {
                 .remedy("use a faster store, or take the backup under less load"));
         }
         let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(if recorded.bytes >= min_bytes { std::mem::take(&mut *recorded).changes } else { Changes::new() })
+        if recorded.bytes < min_bytes {
+            return Ok(Changes::new());
+        }
+        recorded.bytes = 0;
+        Ok(std::mem::take(&mut recorded.changes))
     }
 }

@@ -3,7 +3,8 @@
 //! evicting.
 //!
 //! It counts keys, values and their overhead, dirty rows, indexes and anything else reported to it. It excludes the
-//! process itself, connections, and the caches of the log and the backend.
+//! process itself, connections, batch SQL, and the caches of the log and the backend. A part of the limit is set aside
+//! for those, and the rest is the state's *budget*.
 
 use super::replica::ReplicaState;
 use keystead_base::flow::BackgroundThrottle;
@@ -20,11 +21,15 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 /// down but never stops its log.
 pub(crate) const MAX_STALL: Duration = Duration::from_secs(2);
 
-/// Eviction starts above this fraction of the limit. The rest is headroom for bursts.
+/// What a peer takes that does not grow with its limit: code, threads, buffers, and freed memory that the allocator
+/// keeps. No peer fits into less, so a smaller limit is all budget.
+const SET_ASIDE: u64 = 256 << 20;
+
+/// Eviction starts above this fraction of the budget. The rest is headroom for bursts.
 const EVICT_ABOVE: (u64, u64) = (8, 16);
 /// Eviction stops at this fraction.
 const EVICT_TO: (u64, u64) = (7, 16);
-/// Writes are rejected above this fraction if nothing is left to evict.
+/// Writes are rejected above this fraction of the whole limit if nothing is left to evict.
 const REFUSE_ABOVE: (u64, u64) = (15, 16);
 /// Checkpoints start early when dirty rows exceed this fraction.
 const CHECKPOINT_ABOVE: (u64, u64) = (3, 32);
@@ -38,6 +43,10 @@ const KEYS: (u64, u64) = (1, 4);
 const CACHES: (u64, u64) = (7, 32);
 /// Without a limit, they only serve the return of those replicas to RAM.
 const UNLIMITED_CACHES: u64 = 4 << 20;
+
+fn budget(limit: u64) -> u64 {
+    limit.saturating_sub(SET_ASIDE).max(limit.min(SET_ASIDE))
+}
 
 /// Counts since the process began.
 #[derive(Debug, Default)]
@@ -59,7 +68,7 @@ pub struct MemoryStats {
 pub struct MemoryLimit {
     /// Bytes that the state may use; `None` for unlimited.
     pub bytes: Option<u64>,
-    /// The eviction threshold in bytes; `None` for half of the limit. Tests lower it to evict sooner, or to evict
+    /// The eviction threshold in bytes; `None` for half of the budget. Tests lower it to evict sooner, or to evict
     /// everything.
     pub evict_above: Option<u64>,
 }
@@ -87,6 +96,7 @@ pub struct Memory {
     cached: AtomicU64,
     pub(super) files_changed: Notify,
     spills_are_held: AtomicBool,
+    is_spilling: AtomicBool,
     replicas: Mutex<BTreeMap<ReplicaKey, Weak<ReplicaState>>>,
     /// Permits to write or install a full state.
     pub(crate) whole: Semaphore,
@@ -118,6 +128,7 @@ impl Memory {
             cached: AtomicU64::new(0),
             files_changed: Notify::new(),
             spills_are_held: AtomicBool::new(false),
+            is_spilling: AtomicBool::new(false),
             whole: Semaphore::new(MAX_CONCURRENT_FULL_STATES),
             ahead: Arc::new(Semaphore::new(
                 (limit.map_or(0, |limit| limit / 16).clamp(8 << 20, 256 << 20) >> 10) as usize,
@@ -136,7 +147,7 @@ impl Memory {
     /// The size for the caches of a [`Store`] under a limit.
     #[doc(hidden)]
     pub fn cache_bytes(limit: Option<u64>) -> u64 {
-        limit.map_or(UNLIMITED_CACHES, |limit| limit / CACHES.1 * CACHES.0)
+        limit.map_or(UNLIMITED_CACHES, |limit| budget(limit) / CACHES.1 * CACHES.0)
     }
 
     /// Lets replicas move to disk. Call it once, before any is loaded.
@@ -155,6 +166,22 @@ impl Memory {
     #[doc(hidden)]
     pub fn hold_spills(&self, are_held: bool) {
         self.spills_are_held.store(are_held, Relaxed);
+    }
+
+    /// Records whether a replica is moving to disk.
+    #[doc(hidden)]
+    pub fn set_spilling(&self, is_spilling: bool) {
+        self.is_spilling.store(is_spilling, Relaxed);
+        self.made_room();
+    }
+
+    pub(super) fn is_spilling(&self) -> bool {
+        self.is_spilling.load(Relaxed)
+    }
+
+    /// The bytes of changes that may gather while a replica is copied to disk. A capture fails at 64 MiB.
+    pub(super) fn spill_backlog(&self) -> usize {
+        self.share((1, 16)).clamp(1 << 20, 48 << 20) as usize
     }
 
     pub(super) fn may_spill(&self) -> bool {
@@ -220,7 +247,7 @@ impl Memory {
     }
 
     fn share(&self, (part, of): (u64, u64)) -> u64 {
-        self.limit.map_or(u64::MAX, |limit| limit / of * part)
+        self.limit.map_or(u64::MAX, |limit| budget(limit) / of * part)
     }
 
     /// Records that an allocation changed from `before` to `now` bytes.
@@ -258,14 +285,17 @@ impl Memory {
 
     /// Whether writes that grow the state need backpressure.
     pub fn is_stalled(&self) -> bool {
-        let over = self.used() > self.limit.unwrap_or(u64::MAX) && !self.exhausted.load(Relaxed);
+        // Waiting below the limit only helps if memory is about to be freed.
+        let most = if self.is_spilling() { self.limit.map(budget) } else { self.limit };
+        let over = self.used() > most.unwrap_or(u64::MAX) && !self.exhausted.load(Relaxed);
         over || self.dirty() > self.share(STALL_ABOVE)
     }
 
     /// Whether the limit is reached and nothing is left to evict. Writes are then rejected; reads, deletions and expiry
     /// continue. Eviction under a map's own limit is decided by the executor.
     pub fn is_exhausted(&self) -> bool {
-        self.exhausted.load(Relaxed) && self.used() > self.share(REFUSE_ABOVE)
+        self.exhausted.load(Relaxed)
+            && self.limit.is_some_and(|limit| self.used() > limit / REFUSE_ABOVE.1 * REFUSE_ABOVE.0)
     }
 
     /// Whether values loaded from a checkpoint may stay in RAM, given `more` unreported bytes.
@@ -291,10 +321,15 @@ impl Memory {
 
     /// Waits until memory is available, or until the stall times out.
     pub(crate) async fn wait_for_memory(&self) {
+        self.stall_while(|| self.is_stalled()).await;
+    }
+
+    /// The condition is checked again after each [`Memory::made_room`].
+    pub(super) async fn stall_while(&self, must_wait: impl Fn() -> bool) {
         self.stats.stalls.fetch_add(1, Relaxed);
         let mut room = self.room.subscribe();
         let wait = async {
-            while self.is_stalled() {
+            while must_wait() {
                 self.wanted.notify_one();
                 if room.changed().await.is_err() {
                     return;
@@ -369,6 +404,20 @@ mod tests {
         assert!(!memory.is_stalled() && memory.is_exhausted(), "waiting would not help");
         memory.account(1601, 1500);
         assert!(!memory.is_exhausted());
+    }
+
+    #[test]
+    fn a_part_of_a_large_limit_is_set_aside_but_refuses_nothing() {
+        assert_eq!([16, 256, 400, 512, 4096].map(|mib| budget(mib << 20) >> 20), [16, 256, 256, 256, 3840]);
+        let memory = Memory::new(Some(512 << 20));
+        memory.account(0, 300 << 20);
+        assert_eq!((memory.excess() >> 20, memory.is_stalled()), (188, false));
+        memory.set_spilling(true);
+        assert!(memory.is_stalled());
+        memory.set_exhausted(true);
+        assert!(!memory.is_stalled() && !memory.is_exhausted());
+        memory.account(0, 181 << 20);
+        assert!(memory.is_exhausted());
     }
 
     #[tokio::test(start_paused = true)]

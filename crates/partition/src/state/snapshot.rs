@@ -81,12 +81,17 @@ impl Machine for ReplicaMachine {
 
     fn must_wait(&self) -> bool {
         let has_too_many_runs = self.0.has_too_many_runs.load(Ordering::Relaxed);
-        self.0.memory().is_stalled() || has_too_many_runs || self.0.has_applied_steps.load(Ordering::Relaxed)
+        self.0.memory().is_stalled()
+            || has_too_many_runs
+            || self.0.outruns_spill()
+            || self.0.has_applied_steps.load(Ordering::Relaxed)
     }
 
     async fn wait(&self) {
         if self.0.memory().is_stalled() {
             self.0.memory().wait_for_memory().await
+        } else if self.0.outruns_spill() {
+            self.0.memory().stall_while(|| self.0.outruns_spill()).await
         } else if self.0.has_too_many_runs.load(Ordering::Relaxed) {
             self.0.wait_for_merge().await
         } else {

@@ -18,6 +18,8 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 /// A move catches up with the log until at most this many rows are left, which it then writes under the state's lock.
 const FEW_CHANGES: usize = 4096;
 const CATCH_UP_ROUNDS: usize = 8;
+/// While it catches up, writes wait beyond about that many changes.
+const FEW_BYTES: usize = 256 << 10;
 
 /// Takes all rows of a state in order.
 pub(in crate::state) struct TreeBuilder<'a> {
@@ -111,6 +113,11 @@ impl ReplicaState {
         run_on(&self.threads, ThreadKind::Backend, move || state.switch_to_disk(fresh, &capture)).await?
     }
 
+    /// Whether `apply` should wait for a move to disk. If writes outran that, it would start again with more to copy.
+    pub(in crate::state) fn outruns_spill(&self) -> bool {
+        self.memory.is_spilling() && self.read().captures.hold_up_writes()
+    }
+
     fn check_running(&self) -> Result<()> {
         match self.ending.load(Relaxed) {
             true => Err(Error::new(Code::ShuttingDown, "the replica has stopped")),
@@ -120,6 +127,7 @@ impl ReplicaState {
 
     fn copy_to_disk(self: &Arc<Self>) -> Result<(State, Capture)> {
         let capture = Capture::begin(self, |_| true);
+        capture.hold_up_writes_above(self.memory.spill_backlog());
         let mut builder = TreeBuilder::new(self, self.key)?;
         for found in FuzzyScan::of(self) {
             let (row, value) = found?;
@@ -135,8 +143,10 @@ impl ReplicaState {
             return Ok(());
         }
         let behind = || Error::new(Code::Overloaded, "the partition has changed too much during its move to disk");
+        capture.hold_up_writes_above(FEW_BYTES);
         for round in 1.. {
             let changes = capture.take(0).map_err(|_| behind())?;
+            self.memory.made_room();
             fresh.catch_up(&changes)?;
             match changes.len() {
                 ..=FEW_CHANGES => break,

@@ -333,3 +333,27 @@ fn families_have_golden_prefixes() {
         assert_eq!(super::family(other), None);
     }
 }
+
+#[tokio::test]
+async fn writes_wait_for_a_move_to_disk_that_they_outrun() {
+    let mut harness = Harness::new().await;
+    harness.write([(row(3), Some(entry(0, 1)))]).await.unwrap();
+    let (state, machine) = (harness.state.clone(), ReplicaMachine(harness.state.clone()));
+    state.memory().set_spilling(true);
+    let paused = state.writing.lock().await;
+    let mut spilling = Box::pin(state.spill());
+    assert!(spilling.as_mut().now_or_never().is_none());
+    // The copy begins on another thread.
+    let mut number = 0u32;
+    while !machine.must_wait() {
+        assert!(!state.memory().is_stalled() && number < 5_000, "nothing holds up the writes");
+        number += 1;
+        let row = rows::map_row(Slot(0), MapId(1), &number.to_be_bytes());
+        harness.write([(row, Some(entry(0, 4 << 10)))]).await.unwrap();
+    }
+    assert!(!state.memory().is_stalled());
+    drop(paused);
+    spilling.await.unwrap();
+    assert!(state.is_on_disk() && !machine.must_wait());
+    assert_eq!(FuzzyScan::of(&state).collect::<Result<Rows>>().unwrap(), harness.rows);
+}

@@ -40,7 +40,7 @@ noData:
   replicas: 0
   # The RAM for state, of which copies of replicated maps may take a quarter.
   memoryLimit: 256MiB
-  # Allow `memoryLimit` and 450 MiB.
+  # Allow `memoryLimit` plus 450 MiB.
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}

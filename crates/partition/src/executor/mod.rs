@@ -18,7 +18,6 @@ mod expiry;
 mod fuzz;
 pub(crate) mod heat;
 mod limits;
-mod misses;
 mod port;
 mod prefetch;
 mod read_bypass;

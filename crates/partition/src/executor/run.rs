@@ -126,7 +126,7 @@ pub(super) struct Run {
     /// Reads have produced a batch beyond the in-flight limit, and writes have had no turn since.
     over_in_flight_limit: bool,
     pub(super) reads: Reads,
-    pub(super) misses: super::misses::Misses,
+    pub(super) misses: super::prefetch::Misses,
     pub(super) direct: Arc<DirectReader>,
     /// Commands of an aborted turn; the next run executes them first.
     pub(super) unexecuted: VecDeque<BoxedJob>,

@@ -1,6 +1,10 @@
 //! Loads the rows that commands will read on a blocking thread, so that the executor's thread does not block. A row
 //! missed here is loaded when it is read, which is correct but slower.
 
+mod misses;
+
+pub(super) use misses::Misses;
+
 use super::super::{operations, rows};
 use super::run::{Ended, Run};
 use super::{BoxedJob, QueuedJob};

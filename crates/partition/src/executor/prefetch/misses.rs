@@ -3,14 +3,14 @@
 //! A command is held if a row that it reads is not in RAM, or if it must not overtake a held one: they share a slot or a
 //! session, or one of them names no keys. One load runs at a time, for the oldest held commands.
 
-use super::{BoxedJob, QueuedJob};
+use super::super::{BoxedJob, QueuedJob};
 use futures::future::BoxFuture;
 use keystead_base::types::footprint::Keys;
 use keystead_base::types::{Operation, SessionId, Slot};
 use std::collections::{BTreeSet, VecDeque};
 
 #[derive(Default)]
-pub(super) struct Misses {
+pub(in crate::executor) struct Misses {
     held: VecDeque<BoxedJob>,
     slots: BTreeSet<Slot>,
     sessions: BTreeSet<SessionId>,
@@ -32,19 +32,19 @@ fn session_of(job: &QueuedJob) -> Option<SessionId> {
 }
 
 impl Misses {
-    pub(super) fn held(&self) -> usize {
+    pub(in crate::executor) fn held(&self) -> usize {
         self.held.len()
     }
 
     /// Whether a newer command has to stay behind a held one.
-    pub(super) fn holds_up(&self, job: &QueuedJob) -> bool {
+    pub(in crate::executor) fn holds_up(&self, job: &QueuedJob) -> bool {
         !self.held.is_empty()
             && (self.holds_all
                 || session_of(job).is_some_and(|session| self.sessions.contains(&session))
                 || slots_of(job).is_none_or(|mut slots| slots.any(|slot| self.slots.contains(&slot))))
     }
 
-    pub(super) fn hold(&mut self, job: BoxedJob) {
+    pub(in crate::executor) fn hold(&mut self, job: BoxedJob) {
         match slots_of(&job) {
             Some(slots) => self.slots.extend(slots),
             None => self.holds_all = true,
@@ -53,17 +53,17 @@ impl Misses {
         self.held.push_back(job);
     }
 
-    pub(super) fn is_loading(&self) -> bool {
+    pub(in crate::executor) fn is_loading(&self) -> bool {
         self.load.is_some()
     }
 
     /// Begins the load for this many of the oldest held commands.
-    pub(super) fn begin(&mut self, load: BoxFuture<'static, ()>, commands: usize) {
+    pub(in crate::executor) fn begin(&mut self, load: BoxFuture<'static, ()>, commands: usize) {
         self.load = Some((load, commands));
     }
 
     /// Waits for the running load. [`Misses::release`] must follow.
-    pub(super) async fn loaded(&mut self) {
+    pub(in crate::executor) async fn loaded(&mut self) {
         match &mut self.load {
             Some((load, _)) => load.await,
             None => std::future::pending().await,
@@ -71,7 +71,7 @@ impl Misses {
     }
 
     /// Returns all held commands to the backlog. There they follow the commands that have passed, which may be older.
-    pub(super) fn release(&mut self, backlog: &mut VecDeque<BoxedJob>) {
+    pub(in crate::executor) fn release(&mut self, backlog: &mut VecDeque<BoxedJob>) {
         let Misses { mut held, load, .. } = std::mem::take(self);
         let loaded = load.map_or(0, |(_, commands)| commands);
         held.iter_mut().take(loaded).for_each(|job| job.has_passed = true);

@@ -7,7 +7,7 @@ use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::config::Backend;
 use keystead::error::Code;
-use keystead::node::Ports;
+use keystead::node::{NodeSettings, Ports};
 use keystead::partition::MemoryLimit;
 use keystead::types::{Eviction, KeyCodec, MapOptions, MapSpec, Op, ReadLevel, ReplyBody, Value, ValueCodec};
 use std::os::unix::fs::FileExt;
@@ -26,6 +26,17 @@ fn key(number: u32) -> String {
 }
 
 async fn start(seeds: &[String], at: usize, dir: &Path) -> Grid {
+    start_with(seeds, at, dir, |_| ()).await
+}
+
+/// A new replica then needs a snapshot of several chunks.
+fn short_log(settings: &mut NodeSettings) {
+    let housekeeping = &mut settings.housekeeping;
+    (housekeeping.checkpoint_bytes, housekeeping.replay_bytes, housekeeping.keep_entries) = (128 << 10, 0, 5);
+    settings.raft_network.snapshot_chunk_bytes = 32 << 10;
+}
+
+async fn start_with(seeds: &[String], at: usize, dir: &Path, adjust: fn(&mut NodeSettings)) -> Grid {
     let founders = if seeds.len() == 1 { Vec::new() } else { seeds.to_vec() };
     Grid::builder()
         .name(&format!("n{at}"))
@@ -35,7 +46,10 @@ async fn start(seeds: &[String], at: usize, dir: &Path) -> Grid {
         .partitions(4)
         // The limit is below the configuration's minimum, so set it directly on the backend and the node.
         .ports(Ports::with_backend(Backend::Sled, Some(LIMIT)))
-        .adjust(|settings| settings.memory = MemoryLimit::from(Some(LIMIT)))
+        .adjust(move |settings| {
+            settings.memory = MemoryLimit::from(Some(LIMIT));
+            adjust(settings);
+        })
         .start()
         .await
         .expect("starts")
@@ -160,7 +174,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 async fn keys_beyond_the_limit_move_to_disk_and_damaged_files_are_rebuilt_from_other_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let seeds = addresses(&free_ports(3));
-    let peers = futures::future::join_all((0..3).map(|at| start(&seeds, at, dir.path()))).await;
+    let peers = futures::future::join_all((0..3).map(|at| start_with(&seeds, at, dir.path(), short_log))).await;
     for peer in &peers {
         peer.wait_ready(TIMEOUT).await.expect("serves");
     }
@@ -192,6 +206,7 @@ async fn keys_beyond_the_limit_move_to_disk_and_damaged_files_are_rebuilt_from_o
     until("a replica discarded", || manifests.iter().any(|manifest| !manifest.exists())).await;
     until("rebuilt", || peers.iter().all(|peer| metric(peer, "rows") >= u64::from(SMALL_ENTRIES) - 1)).await;
     has_small_entries(&client).await;
+    until("files sent", || metric(&peers[0], "on_disk_received_bytes_total") > 0).await;
     for peer in peers {
         peer.shutdown().await;
     }

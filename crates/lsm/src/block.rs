@@ -115,6 +115,11 @@ impl Block {
         self.bytes.len()
     }
 
+    /// As it is in its file.
+    pub(crate) fn raw(&self) -> &[u8] {
+        &self.bytes
+    }
+
     pub(crate) fn key(&self, at: usize) -> &[u8] {
         let start = if at == 0 { 0 } else { self.offset(2 * at - 1) };
         &self.bytes[start..self.offset(2 * at)]

@@ -4,14 +4,15 @@
 //! names the runs that count. There is no write-ahead log: the Raft log has everything after the last flush.
 //!
 //! The owner keeps a [`Tree`] under its own lock, and no method of a tree reads a file. I/O is done by the values that
-//! it hands out ([`Reader`], [`ReadAhead`], [`Scan`], [`Flush`], [`Merge`]), which block and need no lock. Nothing here starts a thread
-//! or bypasses the disk port, so the simulator runs this code.
+//! it hands out ([`Reader`], [`ReadAhead`], [`Scan`], [`Flush`], [`Merge`], [`Pinned`]), which block and need no lock.
+//! Nothing here starts a thread or bypasses the disk port, so the simulator runs this code.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
 mod ahead;
 mod block;
+mod copy;
 mod filter;
 mod gaps;
 mod loader;
@@ -29,6 +30,7 @@ mod version;
 mod writer;
 
 pub use ahead::{Batch, ReadAhead};
+pub use copy::{Export, Import, Pinned};
 pub use gaps::Gap;
 pub use loader::Loader;
 pub use merge::Merge;

@@ -21,6 +21,12 @@ pub(crate) struct RunInfo {
     pub(crate) top: Handle,
 }
 
+impl RunInfo {
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.top.offset.saturating_add(self.top.length.into())
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Manifest {
     /// The bytes of entries that a merge of all runs would leave.

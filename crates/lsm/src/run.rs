@@ -48,7 +48,7 @@ impl RunFile {
         Ok(file)
     }
 
-    fn read(&self, Handle { offset, length }: Handle) -> Result<Block> {
+    pub(crate) fn read(&self, Handle { offset, length }: Handle) -> Result<Block> {
         let mut bytes = vec![0; length as usize];
         let read = self.open().and_then(|file| file.read_exact_at(&mut bytes, offset));
         let wrong = || damaged(&format!("the block at byte {offset} has a wrong checksum"));
@@ -106,7 +106,17 @@ impl Run {
     }
 
     pub(crate) fn file_bytes(&self) -> u64 {
-        self.info.top.offset + u64::from(self.info.top.length)
+        self.info.file_bytes()
+    }
+
+    /// A group's blocks in the order of the file. The top block stands for the group after the last.
+    pub(crate) fn blocks_of(&self, group: usize) -> Result<Vec<Handle>> {
+        if group >= self.top.len() {
+            return Ok(vec![self.info.top]);
+        }
+        let [index, filter] = [0, 1].map(|which| self.handle(&self.top, group, which));
+        let entries = self.file.read(index.clone()?)?;
+        (0..entries.len()).map(|at| self.handle(&entries, at, 0)).chain([index, filter]).collect()
     }
 
     /// The first or second handle in an entry of the top block or an index.

@@ -38,6 +38,8 @@ pub struct Stats {
     pub flushed_bytes: AtomicU64,
     /// Bytes written by merges.
     pub merged_bytes: AtomicU64,
+    /// Bytes of files that other peers have sent.
+    pub received_bytes: AtomicU64,
     /// Blocks that were in no cache, without those of merges.
     pub blocks_read: AtomicU64,
 }

@@ -5,7 +5,7 @@ mod test_disk;
 
 use crate::block::Handle;
 use crate::manifest::{Manifest, RunInfo};
-use crate::{Batch, Flush, Limit, Loader, Range, ReadAhead, Store, Tree, filter, merge};
+use crate::{Batch, Export, Flush, Import, Limit, Loader, Range, ReadAhead, Store, Tree, filter, merge};
 use bytes::Bytes;
 use keystead_base::error::{Code, Result};
 use keystead_base::types::GroupId;
@@ -100,6 +100,68 @@ impl Harness {
 
     fn bytes_on_disk(&self) -> usize {
         self.files().iter().map(|name| self.disk.read(&Path::new(DIR).join(name)).unwrap().len()).sum()
+    }
+}
+
+fn pieces(export: &Export, bytes: usize) -> Result<Vec<Vec<u8>>> {
+    let (mut pieces, mut cursor) = (Vec::new(), None);
+    while pieces.is_empty() || cursor.is_some() {
+        let mut piece = Vec::new();
+        cursor = export.read(cursor.as_deref(), bytes, &mut piece)?;
+        pieces.push(piece);
+    }
+    Ok(pieces)
+}
+
+/// Replaces the tree of an empty store, and restarts that.
+fn import(pieces: &[Vec<u8>]) -> Result<Harness> {
+    let mut other = Harness::new();
+    let mut import = Import::new(&other.store, KEY, &pieces[0])?;
+    pieces[1..].iter().try_for_each(|piece| import.write(piece))?;
+    let (tree, meta) = import.finish()?;
+    assert_eq!(meta, "copied");
+    other.tree = tree;
+    other.flush()?;
+    other.disk.crash();
+    Ok(Harness::on(other.disk.clone(), 0))
+}
+
+#[test]
+fn a_copy_has_the_rows_of_its_moment_and_frees_its_files() {
+    let (mut random, mut harness) = (StdRng::seed_from_u64(53), Harness::new());
+    for round in 0..12u8 {
+        let (pinned, rows) = (harness.tree.pin(), harness.rows.clone());
+        for _ in 0..3 {
+            harness.settle().unwrap();
+            for _ in 0..random.random_range(0..900) {
+                let value = vec![round; if random.random_bool(0.01) { 9_000 } else { 20 }];
+                harness.write(&numbered(random.random_range(0..4_000)), random.random_bool(0.8).then_some(&value));
+            }
+        }
+        let export = pinned.export(Bytes::from_static(b"copied")).unwrap();
+        let sent = pieces(&export, 1 << random.random_range(0..16)).unwrap();
+        assert_eq!(sent[1..].concat().len() as u64, export.bytes());
+        assert_eq!(import(&sent).unwrap().rows, rows, "{round}");
+        drop(export);
+        assert_eq!(harness.files().len(), harness.tree.runs().0 + 1);
+    }
+}
+
+#[test]
+fn a_copy_refuses_damaged_blocks_and_missing_or_further_bytes() {
+    let mut harness = Harness::new();
+    (0..5).for_each(|at| harness.write(&numbered(at), Some(&[7; 10])));
+    let export = harness.tree.pin().export(Bytes::from_static(b"copied")).unwrap();
+    let sent = pieces(&export, 1).unwrap();
+    for wrong in [&sent[..sent.len() - 1], &[&sent[..], &[vec![0]]].concat()] {
+        assert_eq!(import(wrong).err().map(|error| error.code), Some(Code::CorruptRow));
+    }
+    let path = Path::new(DIR).join(&harness.files()[0]);
+    let file = harness.disk.open(&path, OpenMode::ReadWrite).unwrap();
+    for (at, byte) in (0..).zip(harness.disk.read(&path).unwrap()) {
+        file.write_all_at(&[byte ^ 1], at).unwrap();
+        assert_eq!(pieces(&export, 1 << 20).unwrap_err().code, Code::CorruptRow, "byte {at}");
+        file.write_all_at(&[byte], at).unwrap();
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::ahead::{Batch, ReadAhead};
 use crate::block::ENTRY_BYTES;
+use crate::copy::Pinned;
 use crate::gaps::{Gap, Gaps};
 use crate::manifest::Manifest;
 use crate::memtable::Memtable;
@@ -137,6 +138,11 @@ impl Tree {
         Flush { files: self.files.clone(), frozen: self.frozen.clone(), live_bytes: self.live_bytes }
     }
 
+    /// Begins a copy of the present rows. It may run beside flushes and merges.
+    pub fn pin(&mut self) -> Pinned {
+        Pinned { changes: self.freeze(), version: self.files.current() }
+    }
+
     /// Releases the changes of a flush that has been written. Dropping the flush then frees them.
     pub fn flushed(&mut self, flush: &Flush) {
         self.frozen.retain(|frozen| !flush.frozen.iter().any(|written| Arc::ptr_eq(written, frozen)));
@@ -177,7 +183,7 @@ impl Tree {
 pub struct Flush {
     files: Arc<Files>,
     frozen: Vec<Arc<Memtable>>,
-    live_bytes: u64,
+    pub(crate) live_bytes: u64,
 }
 
 impl Flush {
@@ -186,11 +192,8 @@ impl Flush {
     /// # Errors
     /// Disk errors; `ShuttingDown` if the tree is closed. The next flush then includes these changes.
     pub fn write(&self, meta: Bytes) -> Result<()> {
-        let Files { store, key, id, .. } = &*self.files;
-        let mut writer = RunWriter::create(store, *key, false)?;
-        let is_oldest = self.files.current().runs.is_empty();
-        self.each(|key, value| if is_oldest && value.is_none() { Ok(()) } else { writer.push((key, value)) })?;
-        let run = writer.finish()?;
+        let Files { store, id, .. } = &*self.files;
+        let run = self.write_run(self.files.current().runs.is_empty())?;
         self.files.commit(|version| {
             let runs = run.into_iter().chain(version.runs.iter().cloned()).collect();
             Ok(Version { runs, flushes: version.flushes + 1, live_bytes: self.live_bytes, meta: Some(meta) })
@@ -205,6 +208,12 @@ impl Flush {
             }
             Ok(())
         })
+    }
+
+    pub(crate) fn write_run(&self, is_oldest: bool) -> Result<Option<Arc<Run>>> {
+        let mut writer = RunWriter::create(&self.files.store, self.files.key, false)?;
+        self.each(|key, value| if is_oldest && value.is_none() { Ok(()) } else { writer.push((key, value)) })?;
+        writer.finish()
     }
 
     fn each(&self, mut visitor: impl FnMut(&[u8], Option<&[u8]>) -> Result<()>) -> Result<()> {

@@ -4,14 +4,14 @@ use crate::block::{self, BlockBuilder, ENTRY_BYTES, Entry, Handle};
 use crate::filter;
 use crate::manifest::RunInfo;
 use crate::run::{Run, RunFile};
-use crate::store::{Store, failed};
+use crate::store::{Stats, Store, failed};
 use keystead_base::error::{Error, Result};
 use keystead_base::failpoint;
 use keystead_base::planted::{Bug, planted};
 use keystead_storage::backend::ReplicaKey;
 use keystead_storage::disk::{DiskFile, OpenMode};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A data block or an index ends with the entry that brings it to this size.
 const BLOCK_BYTES: usize = 4 << 10;
@@ -21,14 +21,52 @@ const WRITE_BYTES: usize = 256 << 10;
 /// The log's syncs wait behind dirty pages. Direct I/O would avoid that too, but a new run is read soon.
 const SYNC_BYTES: u64 = 4 << 20;
 
-pub(crate) struct RunWriter {
+type Counter = fn(&Stats) -> &AtomicU64;
+
+/// The file of a new run.
+pub(crate) struct Appender {
     /// Declared first, so that it is closed before an abandoned run is deleted.
     out: Box<dyn DiskFile>,
     file: RunFile,
-    is_merge: bool,
-    buffer: Vec<u8>,
+    counter: Counter,
     written: u64,
     synced: u64,
+}
+
+impl Appender {
+    pub(crate) fn create(store: &Arc<Store>, key: ReplicaKey, counter: Counter) -> Result<Self> {
+        store.create_dir()?;
+        let file = RunFile::new(store, key, store.next_number(), false);
+        let out = store.disk.open(&file.path(), OpenMode::Truncate).map_err(|error| failed(&file.path(), &error))?;
+        Ok(Appender { out, file, counter, written: 0, synced: 0 })
+    }
+
+    pub(crate) fn written(&self) -> u64 {
+        self.written
+    }
+
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        let mut result = failpoint::disk("state-room").and_then(|()| self.out.write_all_at(bytes, self.written));
+        (self.counter)(&self.file.store.stats).fetch_add(bytes.len() as u64, Relaxed);
+        self.written += bytes.len() as u64;
+        if self.written - self.synced >= SYNC_BYTES {
+            self.synced = self.written;
+            result = result.and_then(|()| self.out.sync_data());
+        }
+        result.map_err(|error| failed(&self.file.path(), &error))
+    }
+
+    /// Makes the content durable, but not the name.
+    pub(crate) fn finish(self, entry_bytes: u64, top: Handle) -> Result<Arc<Run>> {
+        self.out.sync_data().map_err(|error| failed(&self.file.path(), &error))?;
+        let info = RunInfo { number: self.file.number, entry_bytes, top };
+        Run::open(self.file, info)
+    }
+}
+
+pub(crate) struct RunWriter {
+    out: Appender,
+    buffer: Vec<u8>,
     data: BlockBuilder,
     index: BlockBuilder,
     top: BlockBuilder,
@@ -38,12 +76,9 @@ pub(crate) struct RunWriter {
 
 impl RunWriter {
     pub(crate) fn create(store: &Arc<Store>, key: ReplicaKey, is_merge: bool) -> Result<Self> {
-        store.create_dir()?;
-        let file = RunFile::new(store, key, store.next_number(), false);
-        let out = store.disk.open(&file.path(), OpenMode::Truncate).map_err(|error| failed(&file.path(), &error))?;
-        let (data, index, top) = Default::default();
-        let (buffer, hashes) = (Vec::new(), Vec::new());
-        Ok(RunWriter { out, file, is_merge, buffer, written: 0, synced: 0, data, index, top, hashes, entry_bytes: 0 })
+        let counter: Counter = if is_merge { |stats| &stats.merged_bytes } else { |stats| &stats.flushed_bytes };
+        let (out, (buffer, data, index, top, hashes)) = (Appender::create(store, key, counter)?, Default::default());
+        Ok(RunWriter { out, buffer, data, index, top, hashes, entry_bytes: 0 })
     }
 
     pub(crate) fn push(&mut self, (key, value): Entry<'_>) -> Result<()> {
@@ -56,7 +91,7 @@ impl RunWriter {
         let is_listed = |family: &[u8]| {
             family.len() == key.len() || !self.hashes.is_empty() && last.is_some_and(|last| last.starts_with(family))
         };
-        let family = (self.file.store.family)(key).filter(|family| !is_listed(family));
+        let family = (self.out.file.store.family)(key).filter(|family| !is_listed(family));
         self.entry_bytes += bytes as u64;
         self.data.push((key, value));
         self.hashes.push(filter::hash(key));
@@ -67,11 +102,11 @@ impl RunWriter {
                 self.end_group();
             }
         }
-        if self.buffer.len() >= WRITE_BYTES { self.write(false) } else { Ok(()) }
+        if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
     }
 
     fn offset(&self) -> u64 {
-        self.written + self.buffer.len() as u64
+        self.out.written + self.buffer.len() as u64
     }
 
     fn end_block(&mut self) {
@@ -95,18 +130,8 @@ impl RunWriter {
         self.top.push((&last, Some(&handles)));
     }
 
-    fn write(&mut self, is_last: bool) -> Result<()> {
-        let mut result = failpoint::disk("state-room").and_then(|()| self.out.write_all_at(&self.buffer, self.written));
-        let stats = &self.file.store.stats;
-        let counter = if self.is_merge { &stats.merged_bytes } else { &stats.flushed_bytes };
-        counter.fetch_add(self.buffer.len() as u64, Relaxed);
-        self.written += self.buffer.len() as u64;
-        self.buffer.clear();
-        if is_last || self.written - self.synced >= SYNC_BYTES {
-            self.synced = self.written;
-            result = result.and_then(|()| self.out.sync_data());
-        }
-        result.map_err(|error| failed(&self.file.path(), &error))
+    fn write(&mut self) -> Result<()> {
+        self.out.append(&self.buffer).map(|()| self.buffer.clear())
     }
 
     /// Makes the content durable, but not the name. `None` if there is no entry.
@@ -118,8 +143,7 @@ impl RunWriter {
         }
         let offset = self.offset();
         let top = self.top.finish(&mut self.buffer, offset);
-        self.write(true)?;
-        let info = RunInfo { number: self.file.number, entry_bytes: self.entry_bytes, top };
-        Run::open(self.file, info).map(Some)
+        self.write()?;
+        self.out.finish(self.entry_bytes, top).map(Some)
     }
 }

@@ -222,6 +222,12 @@ impl Group {
         if asked == kind::VOTE {
             return self.with_durable_log_end(answer).await;
         }
+        if asked == kind::SNAPSHOT_CHUNK
+            && rpc_codec::decode_part(payload.clone())?.1.sequence == 0
+            && let Some(least_rows) = self.machine.takes_files_from()
+        {
+            return rpc_codec::asking_for_files(answer, least_rows);
+        }
         if asked == kind::PRE_VOTE && network::lacks_entries(payload, answer.clone()) && self.status().voters.len() <= 3
         {
             // The candidate cannot win, so campaign immediately if this replica's lease has expired too. With three

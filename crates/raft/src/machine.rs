@@ -79,6 +79,12 @@ pub trait Machine: Send + Sync + 'static {
     /// The state as it is now, as a snapshot to send; `None` before anything was applied.
     fn snapshot(&self) -> Option<(SnapshotMeta, Arc<dyn SnapshotSource>)>;
 
+    /// From how many rows on it wants a snapshot as [`SnapshotSource::files`], if at all.
+    #[doc(hidden)]
+    fn takes_files_from(&self) -> Option<u64> {
+        None
+    }
+
     /// Durably replaces the state with a received snapshot.
     ///
     /// # Errors

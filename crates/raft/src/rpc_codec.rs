@@ -10,8 +10,8 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::ReplicaId;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::vote::RaftLeaderId;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const VERSION: u8 = 1;
@@ -336,6 +336,27 @@ pub(super) fn decode_part(bytes: Bytes) -> Result<(ReplicaId, SnapshotPart)> {
     let crc = reader.u32()?;
     reader.end()?;
     Ok((target, SnapshotPart { transfer, vote, sequence, meta, crc, body }))
+}
+
+/// The response to a chunk: the receiver's vote, as a map with one more field that earlier releases ignore.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ChunkAnswer {
+    leader_id: LeaderId,
+    committed: bool,
+    /// See `Machine::takes_files_from`. Only for the first chunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) files_from: Option<u64>,
+}
+
+impl ChunkAnswer {
+    pub(super) fn vote(&self) -> Vote {
+        Vote { leader_id: self.leader_id, committed: self.committed }
+    }
+}
+
+/// Adds the receiver's wish for files to an encoded response.
+pub(super) fn asking_for_files(answer: Bytes, least_rows: u64) -> Result<Bytes> {
+    encode_answer(&ChunkAnswer { files_from: Some(least_rows), ..decode_answer(answer)? })
 }
 
 /// Encodes a small request.

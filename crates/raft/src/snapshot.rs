@@ -32,6 +32,15 @@ pub trait SnapshotSource: Send + Sync + 'static {
     /// Called after the last chunk. Returns the state that determines entry verdicts, exactly as of the snapshot's log
     /// id, and the applied index at the end of the scan.
     fn trailer(&self) -> Bytes;
+
+    /// The same state as files, if it is on disk and has this many rows. Their chunks follow the first of this source.
+    ///
+    /// # Errors
+    /// Disk errors; the scan continues instead.
+    #[doc(hidden)]
+    fn files(self: Arc<Self>, _least_rows: u64) -> Result<Option<Arc<dyn SnapshotSource>>> {
+        Ok(None)
+    }
 }
 
 /// The data of a snapshot.

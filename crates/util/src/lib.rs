@@ -6,8 +6,10 @@
 mod backoff;
 pub mod fence;
 mod percent;
+mod process_memory;
 mod spelling;
 
 pub use backoff::Backoff;
 pub use percent::{percent_decoded, percent_decoded_setting};
+pub use process_memory::{PROCESS_MEMORY, ProcessMemory};
 pub use spelling::nearest;

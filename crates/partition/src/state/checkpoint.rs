@@ -5,7 +5,7 @@
 //! This module also installs received snapshots. It runs on blocking threads.
 
 use super::cells::RowKey;
-use super::disk::TreeBuilder;
+use super::disk::{TreeBuilder, has_files};
 use super::replica::ReplicaState;
 use super::snapshot::{read_chunk, rows_in_chunk};
 use super::{State, StateBuilder};
@@ -200,12 +200,15 @@ impl ReplicaState {
         }
         let _replacing = self.replacing();
         let (count, mut pieces) = (pieces.size_hint().0, pieces.peekable());
-        let rows = count.saturating_mul(pieces.peek().and_then(|first| first.as_deref().ok()).map_or(0, rows_in_chunk));
+        let first = pieces.next().transpose()?;
+        let rows = count.saturating_mul(first.as_deref().map_or(0, rows_in_chunk)) as u64;
+        let are_files = pieces.peek().is_some_and(|second| second.as_deref().is_ok_and(has_files));
         // Reads of cold values block until the install ends, so it is throttled only if there can be none.
         let mut breath = self.breath(!self.evictable);
-        let pieces = pieces.inspect(|_| breath.take());
+        let pieces = first.filter(|_| !are_files).map(Ok).into_iter().chain(pieces).inspect(|_| breath.take());
         failpoint::reach("install-before-rows");
-        let fresh = match self.installs_on_disk(rows) {
+        let fresh = match self.installs_on_disk_from().is_some_and(|least| rows >= least) {
+            _ if are_files => self.receive_files(pieces, position.clone())?,
             true => self.receive_on_disk(|builder| fill(builder, pieces), position.clone())?,
             false => self.receive_in_ram(pieces, position.clone())?,
         };

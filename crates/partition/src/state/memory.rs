@@ -10,6 +10,7 @@ use super::replica::ReplicaState;
 use keystead_base::flow::BackgroundThrottle;
 use keystead_lsm::Store;
 use keystead_storage::backend::ReplicaKey;
+use keystead_util::PROCESS_MEMORY;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -216,10 +217,10 @@ impl Memory {
         self.ahead.clone().try_acquire_many_owned(kib as u32).ok()
     }
 
-    /// Whether the keys in RAM, with this many more bytes of them, call for a move to disk.
-    pub(super) fn has_too_many_keys(&self, more: usize) -> bool {
-        let keys = self.replicas().iter().fold(more, |sum, state| sum.saturating_add(state.key_bytes()));
-        (keys as u64).saturating_add(self.cached.load(Relaxed)) > self.key_room()
+    /// The bytes of further keys that fit into RAM; `None` if those in it call for a move to disk.
+    pub(super) fn room_for_keys(&self) -> Option<u64> {
+        let keys: usize = self.replicas().iter().map(|state| state.key_bytes()).sum();
+        self.key_room().checked_sub(keys as u64 + self.cached.load(Relaxed))
     }
 
     /// The replica that should move to disk now, if any.
@@ -227,7 +228,7 @@ impl Memory {
     pub fn next_to_spill(&self) -> Option<Arc<ReplicaState>> {
         let (bytes, largest) = self.replicas().into_iter().map(|it| (it.key_bytes(), it)).max_by_key(|it| it.0)?;
         // Files would save a nearly empty replica nothing.
-        (bytes as u64 > self.key_room() / 1024 && self.has_too_many_keys(0)).then_some(largest)
+        (bytes as u64 > self.key_room() / 1024 && self.room_for_keys().is_none()).then_some(largest)
     }
 
     /// Waits until a replica on disk has been flushed.
@@ -270,12 +271,10 @@ impl Memory {
         }
     }
 
-    /// Bytes that should be evicted.
+    /// Bytes that should be evicted. While the process is short of memory, half as much may stay.
     pub fn excess(&self) -> u64 {
-        match self.used() > self.evict_above() {
-            true => self.used() - self.share(EVICT_TO).min(self.evict_above()),
-            false => 0,
-        }
+        let (used, above) = (self.used(), self.evict_above() >> u8::from(PROCESS_MEMORY.is_short()));
+        if used > above { used - self.share(EVICT_TO).min(above) } else { 0 }
     }
 
     /// Whether dirty rows use enough memory that checkpoints are due.

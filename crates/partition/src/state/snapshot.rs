@@ -134,6 +134,10 @@ impl Machine for ReplicaMachine {
         Some((meta, Arc::new(Source { state: self.0.clone(), position, begun: AtomicBool::new(false) })))
     }
 
+    fn takes_files_from(&self) -> Option<u64> {
+        self.0.installs_on_disk_from()
+    }
+
     async fn install(&self, meta: SnapshotMeta, pieces: SnapshotChunks, trailer: Bytes) -> Result<()> {
         let position = decode_meta(&trailer)?;
         if position.applied != meta.last_log_id {
@@ -213,6 +217,10 @@ impl SnapshotSource for Source {
 
     fn trailer(&self) -> Bytes {
         encode_meta(&self.position, index_of(&self.state.position().0))
+    }
+
+    fn files(self: Arc<Self>, least_rows: u64) -> Result<Option<Arc<dyn SnapshotSource>>> {
+        if (self.state.size().0 as u64) < least_rows { Ok(None) } else { self.state.clone().files_for(self) }
     }
 }
 

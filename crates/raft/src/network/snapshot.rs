@@ -10,7 +10,7 @@ use super::client::{Call, ReplicaClient};
 use super::transfers::{ActiveTransfer, MAX_RESPONSE_DELAY, TransferPermit};
 use super::{RaftNetworkConfig, Shared, kind};
 use crate::confirm::no_questions;
-use crate::rpc_codec::{self as codec, SnapshotPart};
+use crate::rpc_codec::{self as codec, ChunkAnswer, SnapshotPart};
 use crate::snapshot::{Chunk, SnapshotData, SnapshotSource};
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 use bytes::Bytes;
@@ -90,6 +90,15 @@ impl Origin {
         run_on(&shared.threads, shared.transfers.thread_kind(), read).await?
     }
 
+    /// The files of a scan, if the receiver wants them.
+    async fn files(&self, shared: &Shared, answer: &ChunkAnswer) -> Option<Origin> {
+        let Origin::Scan(source) = self else { return None };
+        let (source, least_rows) = (source.clone(), answer.files_from?);
+        let files = run_on(&shared.threads, shared.transfers.thread_kind(), move || source.files(least_rows)).await;
+        let warn = |error: &Error| tracing::warn!(group = %shared.group, %error, "a snapshot is sent as rows");
+        files.and_then(|files| files).inspect_err(warn).ok()?.map(Origin::Scan)
+    }
+
     async fn trailer(&self, shared: &Shared) -> Result<Bytes> {
         match self {
             Origin::Received { trailer, .. } => Ok(trailer.clone()),
@@ -124,20 +133,26 @@ pub(super) async fn send(
         shared.transfers.resumed(shared.group, max_wait).await;
         return Err(client.paused());
     }
-    let origin = Origin::of(snapshot.snapshot);
+    let mut origin = Origin::of(snapshot.snapshot);
     let number = shared.numbers.fetch_add(1, Relaxed) + 1;
     let active = shared.transfers.begin(shared.group, (client.target, client.node), origin.bytes());
     let transfer = Transfer { client, number, vote, active };
     // The first chunk is sent alone, because the receiver accepts no other without its metadata.
-    let (first, next) = origin.piece(shared, 0, None).await.map_err(local)?;
+    let (first, mut next) = origin.piece(shared, 0, None).await.map_err(local)?;
     // Once the first chunk is read, the log is retained from the snapshot's start, however long this wait takes.
     let mut turn = shared.transfers.turn(client.node, origin.bytes()).await;
     let begun = Instant::now();
-    let theirs = transfer.piece(0, Some(snapshot.meta), first).await?;
-    if theirs > vote {
-        return Ok(theirs);
+    let answer = transfer.piece(0, Some(snapshot.meta), first).await?;
+    if answer.vote() > vote {
+        return Ok(answer.vote());
     }
     let mut last_took = begun.elapsed();
+    if next.is_some()
+        && let Some(files) = origin.files(shared, &answer).await
+    {
+        transfer.active.expect(files.bytes());
+        (origin, next) = (files, Some((1, None)));
+    }
     let mut rest = pin!(transfer.read(&origin, next));
     let (mut sent, mut count, mut ended) = (FuturesUnordered::new(), 1, false);
     while !(ended && sent.is_empty()) {
@@ -152,9 +167,9 @@ pub(super) async fn send(
         };
         tokio::select! {
             biased;
-            Some((theirs, took)) = sent.next(), if !sent.is_empty() => {
+            Some((answer, took)) = sent.next(), if !sent.is_empty() => {
                 last_took = took;
-                let theirs = theirs?;
+                let theirs = ChunkAnswer::vote(&answer?);
                 if theirs > vote {
                     return Ok(theirs);
                 }
@@ -223,7 +238,7 @@ impl Transfer<'_> {
     }
 
     /// Sends a chunk until it is acknowledged; the receiver ignores duplicates.
-    async fn piece(&self, sequence: u32, meta: Option<SnapshotMeta>, rows: Checked) -> Result<Vote, Failed> {
+    async fn piece(&self, sequence: u32, meta: Option<SnapshotMeta>, rows: Checked) -> Result<ChunkAnswer, Failed> {
         failpoint::reach("snapshot-before-piece");
         let config = &self.client.shared.config;
         let call = Call {
@@ -237,9 +252,9 @@ impl Transfer<'_> {
         let (begun, mut damaged) = (Instant::now(), 0);
         loop {
             let error = match self.call(call, payload.clone()).await {
-                Ok(vote) => {
+                Ok(answer) => {
                     self.active.arrived(bytes);
-                    return Ok(vote);
+                    return Ok(answer);
                 }
                 Err(error) => error,
             };
@@ -296,7 +311,7 @@ impl Transfer<'_> {
         codec::encode_part(self.client.target, part)
     }
 
-    async fn call(&self, call: Call, payload: Bytes) -> Result<Vote> {
+    async fn call(&self, call: Call, payload: Bytes) -> Result<ChunkAnswer> {
         codec::decode_answer(self.client.send(call, payload).await?)
     }
 }

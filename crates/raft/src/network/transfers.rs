@@ -77,7 +77,7 @@ impl TransferStatus {
 struct Transfer {
     node: NodeId,
     bytes: AtomicU64,
-    of: u64,
+    of: AtomicU64,
     since: Instant,
 }
 
@@ -169,6 +169,11 @@ impl ActiveTransfer {
         self.transfers.sent.fetch_add(bytes as u64, Relaxed);
     }
 
+    /// Corrects the estimate: so many more bytes will be sent.
+    pub(super) fn expect(&self, bytes: u64) {
+        self.transfer.of.store(self.transfer.bytes.load(Relaxed) + bytes, Relaxed);
+    }
+
     /// Waits until a chunk may be sent. Returns `false` if the group's transfers stay paused for longer than
     /// `max_wait`.
     pub(super) async fn wait_to_send(&self, bytes: usize, max_wait: Duration) -> bool {
@@ -228,7 +233,7 @@ impl Transfers {
 
     /// Registers a transfer of about `of` bytes.
     pub(super) fn begin(self: &Arc<Self>, group: GroupId, to: (ReplicaId, NodeId), of: u64) -> ActiveTransfer {
-        let transfer = Transfer { node: to.1, bytes: AtomicU64::new(0), of, since: Instant::now() };
+        let transfer = Transfer { node: to.1, bytes: AtomicU64::new(0), of: of.into(), since: Instant::now() };
         let (key, transfer) = ((group, to.0), Arc::new(transfer));
         self.active().insert(key, transfer.clone());
         ActiveTransfer { transfers: self.clone(), key, transfer }
@@ -299,7 +304,8 @@ impl Transfers {
 
     /// Whether a large, urgent transfer to this node is in progress.
     pub fn hurries_to(&self, node: NodeId) -> bool {
-        self.is_urgent() && self.active().values().any(|transfer| transfer.node == node && transfer.of >= SMALL)
+        self.is_urgent()
+            && self.active().values().any(|transfer| transfer.node == node && transfer.of.load(Relaxed) >= SMALL)
     }
 
     /// The combined send and receive rate limit in bytes per second.
@@ -319,7 +325,7 @@ impl Transfers {
             replica: *replica,
             node: transfer.node,
             bytes: transfer.bytes.load(Relaxed),
-            of: transfer.of,
+            of: transfer.of.load(Relaxed),
             time: transfer.since.elapsed(),
         };
         self.active().iter().map(status).collect()

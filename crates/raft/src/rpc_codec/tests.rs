@@ -13,6 +13,21 @@ fn vote(term: u64, voted_for: u64, committed: bool) -> Vote {
     Vote { leader_id: LeaderId { term, voted_for }, committed }
 }
 
+#[test]
+fn the_answer_to_a_chunk_is_a_vote_for_earlier_releases() {
+    let (vote, plain) = (vote(3, 7, true), encode_answer(&vote(3, 7, true)).unwrap());
+    let asking = asking_for_files(plain.clone(), 9).unwrap();
+    assert_eq!(
+        &asking[..],
+        b"\x01\x83\xa9leader_id\x82\xa4term\x03\xa9voted_for\x07\xa9committed\xc3\xaafiles_from\x09"
+    );
+    assert_eq!(decode_answer::<Vote>(asking.clone()), Ok(vote));
+    for (bytes, files_from) in [(plain, None), (asking, Some(9))] {
+        let answer: ChunkAnswer = decode_answer(bytes).unwrap();
+        assert_eq!((answer.vote(), answer.files_from), (vote, files_from));
+    }
+}
+
 fn membership(replicas: &[u64]) -> Membership<u64, ReplicaNode> {
     let nodes: BTreeMap<u64, ReplicaNode> =
         replicas.iter().map(|replica| (*replica, ReplicaNode { node: NodeId(replica * 10) })).collect();

@@ -40,16 +40,28 @@ impl Stored {
             return store.remove(key).map(|()| None);
         }
         backend.remove(key)?;
+        Ok(Some(Stored { state: State::of_tree(tree, summary, memory)?, position }))
+    }
+}
+
+impl State {
+    /// Reads the kept rows. Blocks.
+    pub(super) fn of_tree(tree: Tree, summary: Summary, memory: &Memory) -> Result<State> {
         let kept = Range { from: vec![KEPT], to: vec![KEPT + 1], is_descending: false };
         let mut filling = StateBuilder::kept(memory);
         tree.scan(kept, Limit::rows(usize::MAX)).run()?.0.iter().for_each(|(key, value)| filling.add(&key[1..], value));
         let mut state = filling.finish();
         summary.restore(&mut state, tree);
-        Ok(Some(Stored { state, position }))
+        Ok(state)
     }
-}
 
-impl State {
+    /// Makes a new tree the replica's, at a position. Blocks.
+    pub(super) fn commit(mut self, position: Position) -> Result<State> {
+        self.position = position;
+        let (flush, summary) = self.freeze()?;
+        flush.write(summary).map(|()| self)
+    }
+
     /// Begins a flush of all that has been applied.
     pub(super) fn freeze(&mut self) -> Result<(Flush, Bytes)> {
         let in_ram = || Error::internal("a replica in RAM has nothing to flush");

@@ -1,7 +1,7 @@
 //! Replicas on disk: the rows of slots live in a log-structured merge tree, and RAM holds only their latest changes.
 //!
-//! A replica moves to disk when its peer's keys outgrow memory. That is a local choice: the log and snapshots are the
-//! same for both kinds. `docs/design/storage.md` has the design.
+//! A replica moves to disk when its peer's keys outgrow memory. That is a local choice: the log is the same for both
+//! kinds, and either sends a snapshot to the other. `docs/design/storage.md` has the design.
 //!
 //! | Key in the tree | Value |
 //! |---|---|
@@ -15,6 +15,7 @@
 mod apply;
 mod files;
 mod read;
+mod send;
 mod spill;
 mod summary;
 #[cfg(test)]
@@ -23,6 +24,7 @@ mod tests;
 pub(super) use apply::Prepared;
 pub(super) use files::Stored;
 pub(super) use read::with_prefix;
+pub(super) use send::has_files;
 pub(super) use spill::TreeBuilder;
 
 use super::State;

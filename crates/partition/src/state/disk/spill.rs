@@ -68,10 +68,7 @@ impl<'a> TreeBuilder<'a> {
 
     /// The state at a position, durably.
     pub(in crate::state) fn commit(self, position: Position) -> Result<State> {
-        let mut state = State { position, ..self.finish()? };
-        let (flush, summary) = state.freeze()?;
-        flush.write(summary)?;
-        Ok(state)
+        self.finish()?.commit(position)
     }
 }
 
@@ -95,10 +92,13 @@ impl ReplicaState {
         self.evictable && self.memory.may_spill() && !self.closed.load(Relaxed)
     }
 
-    /// Whether a snapshot of about this many rows is to be installed on disk.
-    pub(in crate::state) fn installs_on_disk(&self, rows: usize) -> bool {
-        let more = rows.saturating_mul(ROW_OVERHEAD).saturating_sub(self.key_bytes());
-        self.is_on_disk() || self.may_spill() && self.memory.has_too_many_keys(more)
+    /// From how many rows on a snapshot is to be installed on disk, if at all.
+    pub(in crate::state) fn installs_on_disk_from(&self) -> Option<u64> {
+        let fitting = |room: u64| (room + self.key_bytes() as u64) / ROW_OVERHEAD as u64 + 1;
+        match self.is_on_disk() {
+            true => Some(0),
+            false => self.may_spill().then(|| self.memory.room_for_keys().map_or(0, fitting)),
+        }
     }
 
     /// Moves the replica to disk, while it goes on serving.

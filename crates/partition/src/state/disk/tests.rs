@@ -115,6 +115,28 @@ impl Harness {
         self.state.write_installed(&mut rows.chunks(5).map(|rows| Ok(encode_chunk(rows))), position).unwrap();
     }
 
+    /// Continues as another peer that has got the files of a snapshot. The changes come between its log id and them.
+    async fn move_as_files(&mut self, changes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) {
+        let (meta, scan) = ReplicaMachine(self.state.clone()).snapshot().unwrap();
+        let mut chunks = vec![scan.chunk(None, 1).unwrap().rows];
+        self.write(changes).await.unwrap();
+        assert!(scan.clone().files(self.rows.len() as u64 + 1).unwrap().is_none());
+        let (files, mut cursor) = (scan.files(0).unwrap().unwrap(), None);
+        while chunks.len() == 1 || cursor.is_some() {
+            let chunk = files.chunk(cursor.as_deref(), 1_000).unwrap();
+            chunks.push(chunk.rows);
+            cursor = chunk.next;
+        }
+        assert!(chunks[1].starts_with(b"\x02KSTREE"));
+        let Harness { dir, backend, state, .. } = Harness::new().await;
+        state.checkpoint_for_memory().await.unwrap();
+        ReplicaMachine(state.clone()).install(meta, chunks.into(), files.trailer()).await.unwrap();
+        assert!(state.is_on_disk() && !state.may_serve() && backend.replicas().unwrap().is_empty());
+        (self.dir, self.backend, self.state) = (dir, backend, state);
+        self.replay().await.unwrap();
+        assert!(self.state.may_serve());
+    }
+
     fn files(&self) -> Vec<std::path::PathBuf> {
         let listed = std::fs::read_dir(self.dir.path().join("trees"));
         listed.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
@@ -201,6 +223,7 @@ enum Step {
     Evict,
     Merge,
     Install,
+    Move(Vec<Change>),
     Restart {
         has_limit: bool,
     },
@@ -216,6 +239,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Evict),
         2 => Just(Step::Merge),
         1 => Just(Step::Install),
+        2 => changes().prop_map(Step::Move),
         1 => prop::bool::weighted(0.7).prop_map(|has_limit| Step::Restart { has_limit }),
         6 => (0u8..40, 0u64..6).prop_map(|(row, now_ms)| Step::Check(row, now_ms)),
     ]
@@ -237,7 +261,8 @@ async fn follow(steps: Vec<Step>) {
                 spilling.await.unwrap();
                 assert!(state.is_on_disk() && harness.backend.replicas().unwrap().is_empty());
             }
-            Step::Spill(_) => {}
+            Step::Move(changes) if state.is_on_disk() => harness.move_as_files(rows(changes)).await,
+            Step::Spill(_) | Step::Move(_) => {}
             Step::Checkpoint => state.checkpoint_for_memory().await.unwrap(),
             Step::Evict => (0..2).for_each(|_| drop(state.sweep(Default::default(), 100))),
             Step::Merge => state.merge().await.unwrap(),
@@ -296,6 +321,24 @@ async fn a_damaged_block_stops_the_replica_and_its_restart() {
     state.close().await;
     let again = ReplicaState::load(KEY, harness.backend.clone(), state.threads.clone(), state.memory().clone());
     assert_eq!(again.err().map(|error| error.code), Some(Code::CorruptRow));
+}
+
+#[tokio::test]
+async fn only_a_peer_that_would_install_on_disk_asks_for_files() {
+    let mut harness = Harness::new().await;
+    let roomy = MemoryLimit::from(Some(64 << 20));
+    for (limit, are_held, rows) in
+        [(roomy, false, Some(100_000..200_000)), (roomy, true, None), (None.into(), false, None)]
+    {
+        harness.restart(limit).await;
+        harness.state.memory().hold_spills(are_held);
+        let least = ReplicaMachine(harness.state.clone()).takes_files_from();
+        assert!(
+            least.zip(rows.clone()).map_or(least.is_none() && rows.is_none(), |(it, rows)| rows.contains(&it)),
+            "{least:?}"
+        );
+    }
+    assert_eq!(ReplicaMachine(large().await.state).takes_files_from(), Some(0));
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ impl Attempt {
 
     /// Looks at a batch below a join, and fails to end the attempt.
     pub(super) fn inspect(&self, batch: &RecordBatch, batch_rows: usize) -> Result<()> {
-        if batch_rows <= MIN_ROWS || !matches!(*self.fate.lock(), Fate::Open) {
+        if batch_rows <= MIN_ROWS || !self.is_open() {
             return Ok(());
         }
         let fitting = budget::limit() / BATCH_SHARE / size::of_widest_cells(batch.columns()).max(1);
@@ -49,6 +49,11 @@ impl Attempt {
         }
         *fate = Fate::Abandoned(fitting.max(MIN_ROWS));
         exec_err!("the query starts again with smaller batches")
+    }
+
+    /// Whether it has neither returned a result nor been abandoned.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(*self.fate.lock(), Fate::Open)
     }
 
     /// Called at the first result. Returns the rows of a batch if the query must start again instead.

@@ -11,7 +11,9 @@ mod loops;
 mod operators;
 mod pairwise;
 mod rules;
+mod turns;
 mod weight;
+mod windows;
 
 pub use admission::{admit, admit_plan, allow_inputs};
 pub use functions::{metered, metered_own, unwrapped};

@@ -2,7 +2,8 @@
 //! next operator makes of it fits.
 
 use super::batches::{Attempt, Parts};
-use super::{Budget, carry, weight};
+use super::turns::Turn;
+use super::{Budget, carry, weight, windows};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -214,8 +215,8 @@ impl ExecutionPlan for Metered {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (own, batch_rows) = (self.clone(), context.session_config().batch_size());
-        let mut batches = self.plan.execute(partition, context)?;
-        let (schema, mut emitted, mut parts) = (batches.schema(), 0, None);
+        let mut batches = windows::execute(&*self.plan, partition, context)?;
+        let (schema, mut emitted, mut parts, mut turn) = (batches.schema(), 0, None, Turn::default());
         let metered = futures::stream::poll_fn(move |context| {
             if emitted == BATCHES_PER_TURN {
                 emitted = 0;
@@ -224,6 +225,7 @@ impl ExecutionPlan for Metered {
             }
             let next = ready!(own.budget.run(|| {
                 carry(budget::check())?;
+                ready!(turn.poll(&own.attempt, &own.budget, context));
                 if parts.is_some() {
                     return Poll::Ready(None);
                 }

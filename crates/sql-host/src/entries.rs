@@ -3,7 +3,7 @@
 use super::host::ATTEMPT;
 use crate::step::{Input, Part};
 use bytes::Bytes;
-use keystead_base::clock::Instant;
+use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
     Cursor, KeyCodec, Op, ReplyBody, Request, SLOTS, Slot, SlotRange, StoredValue, TaskPayload, ValueCodec, msgpack,
@@ -16,6 +16,7 @@ use keystead_sql::session::{Entries, Entry, Source};
 use keystead_sql_direct::store::Slots;
 use keystead_stream::engine::MapCodec;
 use std::sync::Arc;
+use tokio_util::task::AbortOnDropHandle;
 
 const PAGE_BYTES: u32 = 1 << 20;
 
@@ -95,7 +96,12 @@ pub(super) async fn step(
         rmp_serde::to_vec_named(&Input { fragment, cursor }).map_err(|error| Error::internal(error.to_string()))?;
     let payload = TaskPayload { codec: ValueCodec::Msgpack, data: data.into() };
     let request = Scatter { name: SQL_STEP.to_owned(), payload, id: 0, partial: false, parts: true, deadline_ms: 0 };
-    let mut reply = scatter::ask(&node, &request, leader, vec![(partition, slots)], Instant::now() + ATTEMPT).await;
+    // A query may leave a read unpolled for long, which must not hold one of the peer's few places for steps.
+    let (asking, until) = (node.clone(), Instant::now() + ATTEMPT);
+    let asked =
+        clock::spawn(async move { scatter::ask(&asking, &request, leader, vec![(partition, slots)], until).await });
+    let stopped = |_| Error::new(Code::ShuttingDown, "the peer has stopped");
+    let mut reply = AbortOnDropHandle::new(asked).await.map_err(stopped)?;
     if let Some((_, error)) = reply.failed.pop() {
         router.forget_leader(partition.group());
         if let Some(leader) = error.leader.as_deref().and_then(|leader| leader.parse().ok()) {

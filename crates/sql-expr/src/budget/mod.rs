@@ -78,6 +78,12 @@ impl Budget {
         entered().unwrap_or_else(|| Budget::new(MEMORY_BYTES))
     }
 
+    /// The bytes that count now.
+    pub fn held(&self) -> usize {
+        let account = self.account.lock();
+        account.used + account.rows
+    }
+
     /// Runs work under this budget.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         self.enter(None, work)

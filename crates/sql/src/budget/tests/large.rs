@@ -107,3 +107,16 @@ fn a_large_condition_stays_above_a_union() {
     let union = Vec::from_iter((0..30).map(|at| format!("SELECT a + {at} AS a FROM {TWO}"))).join(" UNION ALL ");
     assert_numbers(32 << 20, [(format!("SELECT COUNT(*) FROM ({union}) WHERE a IN ({list})"), 59)]);
 }
+
+#[test]
+fn over_holds_only_the_partitions_that_it_works_on() {
+    // 10 MB of rows. Partitions end within batches, with them and after several, and one has the key NULL.
+    let query = |size: i64| {
+        let rows = "(SELECT a, REPEAT('x', 400) || a AS s FROM (SELECT UNNEST(range(0, 24576)) AS a))";
+        let over = format!("OVER (PARTITION BY NULLIF(a / {size}, 1))");
+        let sums = format!("(SELECT a, s, SUM(a) {over} AS total, COUNT(*) {over} AS n FROM {rows})");
+        let is_right = format!("n = {size} AND total = a / {size} * {size} * {size} + {size} * ({size} - 1) / 2");
+        (format!("SELECT COUNT(*) FROM {sums} WHERE s LIKE 'x%' || a AND total + LENGTH(s) > 0 AND {is_right}"), 24_576)
+    };
+    assert_numbers(4 << 20, [1, 3, 1_024, 2_048].map(query));
+}

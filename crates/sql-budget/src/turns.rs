@@ -1,0 +1,47 @@
+//! While the process is short of memory, large queries take turns.
+//!
+//! A query holds the turn until its first result, and never waits after that. So no query waits for another's client.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "SQL's threads are outside the simulation")]
+
+use super::batches::Attempt;
+use keystead_sql_expr::budget::Budget;
+use keystead_util::PROCESS_MEMORY;
+use parking_lot::Mutex;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::{Instant, Sleep, sleep};
+
+/// What a query may hold outside of the pool for sorts, joins and aggregates without a turn.
+const SMALL_BYTES: usize = 8 << 20;
+const PAUSE: Duration = Duration::from_millis(50);
+/// A query loses its turn when none of its operators has run for so long, as when it waits for another system.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// With the time at which it last ran.
+static HOLDER: Mutex<Option<(Weak<Attempt>, Instant)>> = Mutex::new(None);
+
+/// One operator's wait for its query's turn.
+#[derive(Default)]
+pub(super) struct Turn(Option<Pin<Box<Sleep>>>);
+
+impl Turn {
+    pub(super) fn poll(&mut self, attempt: &Arc<Attempt>, budget: &Budget, context: &mut Context<'_>) -> Poll<()> {
+        while PROCESS_MEMORY.is_short() && attempt.is_open() && budget.held() > SMALL_BYTES && !take(attempt) {
+            ready!(self.0.get_or_insert_with(|| Box::pin(sleep(PAUSE))).as_mut().poll(context));
+            self.0 = None;
+        }
+        Poll::Ready(())
+    }
+}
+
+fn take(attempt: &Arc<Attempt>) -> bool {
+    let mut holder = HOLDER.lock();
+    let running = holder.as_ref().filter(|(_, at)| at.elapsed() < IDLE_AFTER).and_then(|(other, _)| other.upgrade());
+    let is_free = running.is_none_or(|other| Arc::ptr_eq(&other, attempt) || !other.is_open());
+    if is_free {
+        *holder = Some((Arc::downgrade(attempt), Instant::now()));
+    }
+    is_free
+}

@@ -7,6 +7,13 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// mimalloc does so by itself only while threads allocate, and so not after a large query on an idle peer.
+fn release_free_memory() {
+    // SAFETY: the function takes no pointer, and any thread may call it at any time.
+    unsafe { libmimalloc_sys::mi_collect(true) }
+}
+
 fn main() -> ExitCode {
+    keystead_node::RELEASE_FREE_MEMORY.get_or_init(|| release_free_memory);
     ExitCode::from(keystead::cli::run(std::env::args_os()))
 }

@@ -86,6 +86,10 @@ impl<E: 'static> Source for FromCdc<E> {
         self.log.describe()
     }
 
+    fn is_portable(&self) -> bool {
+        true
+    }
+
     fn open(&self, _: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<E>>> {
         if self.captures.is_empty() {
             return Err(Error::new(ErrorKind::Invalid, "no table is captured").with_remedy("call FromCdc::table"));

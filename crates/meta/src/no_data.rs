@@ -42,6 +42,13 @@ impl MetaView {
         self.removed.values().filter(|removed| removed.row.extra.contains_key(MARK))
     }
 
+    /// The members without data that take work from others: those that are not drained or leaving.
+    #[doc(hidden)]
+    pub fn offered_without_data(&self) -> impl Iterator<Item = &MemberRow> {
+        let rows = self.members.values().map(|member| &member.row);
+        rows.filter(|row| !row.holds_data() && row.intent == MemberIntent::Active)
+    }
+
     /// The members that hold no data.
     #[doc(hidden)]
     pub fn members_without_data(&self) -> impl Iterator<Item = NodeId> {

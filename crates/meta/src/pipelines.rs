@@ -215,6 +215,12 @@ impl MetaView {
         unfinished.all(|each| can_run(member, &each.row.kind) || !others().any(|other| can_run(other, &each.row.kind)))
     }
 
+    /// The members without data that take work and can run a kind of pipeline.
+    #[doc(hidden)]
+    pub fn readers_of<'a>(&'a self, kind: &'a String) -> impl Iterator<Item = NodeId> + 'a {
+        self.offered_without_data().filter(|row| Capabilities::of(row).pipelines.contains(kind)).map(|row| row.node)
+    }
+
     /// Whether a member's current incarnation has reported that it knows this format version.
     pub fn has_version(&self, node: NodeId, version: u32) -> bool {
         self.member(node).is_some_and(|member| {

@@ -34,6 +34,8 @@ pub use lifecycle::assembly::NodeParts;
 pub use lifecycle::housekeeping::HousekeepingConfig;
 pub use lifecycle::node::{Ended, Node};
 pub use lifecycle::settings::NodeSettings;
+#[doc(hidden)]
+pub use replicas::resident::RELEASE_FREE_MEMORY;
 pub use routing::spans;
 pub use service::compute::{
     Broadcast, CancelReport, ComputeService, MapCall, MapReply, PartitionAnswer, Scatter, ScatterAnswer, ScatterEvent,

@@ -33,6 +33,11 @@ pub trait Cluster: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Whether gossip hears from a member.
+    fn is_alive(&self, _node: NodeId) -> bool {
+        true
+    }
+
     /// The local copy of the cluster metadata.
     fn view(&self) -> Arc<MetaView>;
 

@@ -24,6 +24,7 @@ use keystead_meta::{self as meta, MemberRow, MetaView, Versioned};
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::{Dataflow, Factory, contain};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
@@ -59,7 +60,11 @@ pub(super) struct Env {
     pub gates: Gates,
     pub transfers: Semaphore,
     pub awaiting: Arc<Semaphore>,
+    /// The events that this peer has read for others.
+    pub guest_events: AtomicU64,
     started: Instant,
+    /// How many pipelines run.
+    pipelines: AtomicUsize,
     in_flight: Semaphore,
     /// By launch and node.
     totals: Mutex<BTreeMap<(u64, usize), StageTotals>>,
@@ -76,6 +81,12 @@ impl Env {
         }
         drop(permit);
         committing.await
+    }
+
+    /// A pipeline's [`instance::allowance`] now, if there is a memory limit.
+    pub fn allowance(&self) -> Option<usize> {
+        let (pipelines, is_short) = (self.pipelines.load(Relaxed), keystead_util::PROCESS_MEMORY.is_short());
+        self.cluster.memory_limit().map(|limit| instance::allowance(limit, pipelines, is_short))
     }
 
     /// Waits until the previous writer of some rows has ended.
@@ -128,7 +139,9 @@ impl Runtime {
             gates,
             transfers,
             awaiting: Arc::new(Semaphore::new(AWAITING)),
+            guest_events: AtomicU64::new(0),
             started: Instant::now(),
+            pipelines: AtomicUsize::new(0),
             in_flight,
             totals,
             writers,
@@ -178,6 +191,7 @@ impl Runtime {
         lock(&self.env.totals).retain(|(launch, _), _| launches.contains(launch));
         lock(&self.env.writers).retain(|(launch, ..), _| launches.contains(launch));
         self.env.gates.tidy(view);
+        self.env.pipelines.store(wanted().count(), Relaxed);
         lock(&self.running).retain(|launch, running| {
             wanted().any(|each| (each.row.launch, each.revision) == (*launch, running.revision))
         });
@@ -189,6 +203,7 @@ impl Runtime {
         }
         for running in lock(&self.running).values_mut() {
             let Ok(launched) = &running.launched else { continue };
+            launched.guests.close_unused();
             let runs = self.shards_here(&launched.layout);
             running.instances.retain(|shard, (run, _)| runs.get(shard).is_some_and(|port| port.run == *run));
             for (shard, port) in &runs {
@@ -208,9 +223,9 @@ impl Runtime {
             loading = self.hold_resources(&pipeline.row, &mut dataflow).map(spawn);
             let (env, layout) = (self.env.clone(), Arc::new(Layout::new(&pipeline.row, view)));
             let hub = Arc::new(Hub::new(layout.clone(), env.cluster.clone(), env.gates.epoch(&layout)));
-            let (pool, (plan, cached_bytes)) = (Pool::new(env.threads.clone()), Default::default());
+            let (pool, (plan, cached_bytes, guests)) = (Pool::new(env.threads.clone()), Default::default());
             let (revision, restore) = (pipeline.revision, pipeline.row.restore.clone());
-            Arc::new(Launched { env, layout, dataflow, hub, pool, cached_bytes, revision, restore, plan })
+            Arc::new(Launched { env, layout, dataflow, hub, pool, cached_bytes, revision, restore, plan, guests })
         });
         if let Err(error) = &launched {
             tracing::warn!(pipeline = pipeline.row.name, %error, "this peer cannot run a pipeline");
@@ -309,6 +324,13 @@ impl Runtime {
             sources.filter_map(|node| totals.get(&(row.launch, node))).map(|totals| totals.events_in).sum()
         };
         view.extensions.pipelines.all().map(|each| read(&each.row)).sum()
+    }
+
+    /// The splits that this peer reads for others, and the events that it has read for them.
+    pub fn delegated(&self) -> (u64, u64) {
+        let running = lock(&self.running);
+        let splits: usize = running.values().flat_map(|it| &it.launched).map(|it| it.guests.count()).sum();
+        (splits as u64, self.env.guest_events.load(Relaxed))
     }
 
     /// Whether a savepoint can be requested without naming a directory.

@@ -57,6 +57,10 @@ impl<S: Source> Source for WithSecrets<S> {
         self.outline.splits()
     }
 
+    fn is_portable(&self) -> bool {
+        self.outline.is_portable()
+    }
+
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<S::Event>>> {
         let (inner, built) = self.rotating.with(|built| Ok((built.inner.open(split, checkpoint)?, built.clone())))?;
         Ok(Box::new(Reader { inner, built, rotating: self.rotating.clone() }))

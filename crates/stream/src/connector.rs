@@ -20,6 +20,12 @@ pub trait Source: Send + Sync + 'static {
     /// Opens a split at its start, or at a [`SplitReader::checkpoint`]. May block.
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<Self::Event>>>;
 
+    /// Whether every machine reads the same input, as from a broker but not from a local directory. Peers without data
+    /// then read it, and run the stateless functions behind it.
+    fn is_portable(&self) -> bool {
+        false
+    }
+
     /// What it keeps in another system for as long as its pipeline exists.
     #[doc(hidden)]
     fn external_resource(&self) -> Option<std::sync::Arc<dyn crate::engine::ExternalResource>> {

@@ -25,6 +25,7 @@ struct Definition {
     without_watermarks: BTreeSet<usize>,
     schemas: Schemas,
     resources: BTreeMap<usize, Arc<dyn ExternalResource>>,
+    portable: BTreeSet<usize>,
     refused: Option<Error>,
 }
 
@@ -73,6 +74,7 @@ impl Pipeline {
         let mut dataflow = Dataflow::new(graph, code)?;
         dataflow.schemas = definition.schemas.clone();
         dataflow.resources = definition.resources.clone();
+        dataflow.portable = definition.portable.clone();
         Ok(dataflow)
     }
 
@@ -92,6 +94,10 @@ impl Pipeline {
 
     pub(crate) fn add_resource(&self, node: usize, resource: Arc<dyn ExternalResource>) {
         self.0.borrow_mut().resources.insert(node, resource);
+    }
+
+    pub(crate) fn mark_portable(&self, node: usize) {
+        self.0.borrow_mut().portable.insert(node);
     }
 
     pub(crate) fn is(&self, other: &Pipeline) -> bool {

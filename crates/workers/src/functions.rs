@@ -9,7 +9,7 @@ use keystead_base::error::{Code, Error, Result};
 use std::sync::Arc;
 use std::time::Duration;
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Together within what the error of a statement keeps.
 const MAX_MESSAGE_BYTES: usize = 200;
 const MAX_TRACE_BYTES: usize = 600;
@@ -57,16 +57,31 @@ impl Hub {
         call: v1::FunctionCall,
         is_awaited: &dyn Fn() -> bool,
     ) -> Result<v1::FunctionReply> {
-        let (name, view, needed) = (&wanted.name, self.node()?.directory.view(), contract(wanted));
+        self.call_elsewhere(wanted, &call, is_awaited).unwrap_or_else(|| self.call_here(wanted, call, is_awaited))
+    }
+
+    /// The worker on this peer that would get a call.
+    pub(crate) fn worker_of(&self, app: &str, wanted: &v1::FunctionDeclaration) -> Option<Arc<Link>> {
+        let needed = contract(wanted);
+        let fits = |has: &v1::FunctionDeclaration| contract(has) == needed && has.retracts >= wanted.retracts;
+        self.local(app).worker_for(|link| link.functions.get(&wanted.name).is_some_and(fits))
+    }
+
+    pub(crate) fn call_here(
+        &self,
+        wanted: &v1::FunctionDeclaration,
+        call: v1::FunctionCall,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<v1::FunctionReply> {
+        let (name, view) = (&wanted.name, self.node()?.directory.view());
         let Some((app, _)) = view.extensions.apps.function(name) else {
             *self.orphan.lock() = Some((name.clone(), Instant::now()));
             return Err(Error::new(Code::NotReady, format!("no worker: no app has the function {name}"))
                 .remedy("deploy its app, or roll that back"));
         };
-        let fits = |has: &v1::FunctionDeclaration| contract(has) == needed && has.retracts >= wanted.retracts;
         let local = self.local(app);
-        let Some(link) = local.worker_for(|link| link.functions.get(name).is_some_and(fits)) else {
-            let what = format!("the {needed}{}", if wanted.retracts { " with retractions" } else { "" });
+        let Some(link) = self.worker_of(app, wanted) else {
+            let what = format!("the {}{}", contract(wanted), if wanted.retracts { " with retractions" } else { "" });
             return Err(Error { code: Code::NotReady, ..self.no_worker(app, shortened(&what, 400)) });
         };
         let began = Instant::now();

@@ -3,6 +3,7 @@
 use crate::app::{LocalApp, MISS_REPORTED_FOR};
 use crate::functions::Checker;
 use crate::link::unavailable;
+use crate::remote::Remotes;
 use crate::{deployed, service, tasks};
 use keystead_base::clock;
 use keystead_base::config::Limits;
@@ -43,14 +44,15 @@ pub struct Hub {
     pub sql: OnceLock<Checker>,
     /// The last SQL function that was called although no app had it.
     pub(crate) orphan: Mutex<Option<(String, clock::Instant)>>,
+    pub(crate) remotes: Remotes,
     node: OnceLock<Weak<Node>>,
     apps: Mutex<BTreeMap<String, Arc<LocalApp>>>,
 }
 
 impl Hub {
     pub fn new(options: Options, limits: Limits) -> Arc<Self> {
-        let (compiled, sql, orphan, node, apps) = Default::default();
-        Arc::new(Hub { options, limits, compiled, sql, orphan, node, apps })
+        let (compiled, sql, orphan, remotes, node, apps) = Default::default();
+        Arc::new(Hub { options, limits, compiled, sql, orphan, remotes, node, apps })
     }
 
     /// Takes the tasks that a complete registry does not have.
@@ -66,6 +68,7 @@ impl Hub {
     /// Starts to run the node's deployed apps, and adds the services `Workers` and `Apps`.
     pub fn attach(self: &Arc<Self>, node: &Arc<Node>, routes: Routes) -> Routes {
         self.node.get_or_init(|| Arc::downgrade(node));
+        self.serve_other_peers(node);
         let hub = self.clone();
         node.doctor.workers.get_or_init(|| Box::new(move |log_of| hub.report(log_of)));
         if self.options.python.is_some() {

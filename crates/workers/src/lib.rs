@@ -13,6 +13,7 @@ mod functions;
 mod hub;
 mod link;
 mod losses;
+mod remote;
 mod service;
 mod tasks;
 

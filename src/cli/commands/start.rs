@@ -116,8 +116,9 @@ async fn serve(configuration: Configuration, from: Option<IpAddr>, telemetry: &T
             tracing::info!(mib = bytes >> 20, "the memory limit is a share of the container's; see --memory-limit");
         }
     }
-    if config.memory_limit.is_none() {
-        container::forget_default(&config.data);
+    match config.memory_limit {
+        Some(bytes) => keystead_util::PROCESS_MEMORY.set_limit(bytes),
+        None => container::forget_default(&config.data),
     }
     let mut ports = Ports::with_backend(config.backend, config.memory_limit);
     if let Some(from) = from {

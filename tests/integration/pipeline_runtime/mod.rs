@@ -13,3 +13,4 @@ mod splits;
 #[cfg(feature = "sql")]
 mod sql;
 mod time;
+mod without_data;

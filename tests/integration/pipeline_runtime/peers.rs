@@ -24,9 +24,9 @@ impl Drop for Peers {
 }
 
 impl Peers {
-    /// Starts a grid of `founders` peers and reserves addresses for two more.
+    /// Starts a grid of `founders` peers and reserves addresses for three more.
     pub async fn start(founders: usize, register: impl Fn(GridBuilder) -> GridBuilder) -> Peers {
-        let (addresses, dir) = (addresses(&free_ports(founders + 2)), tempfile::tempdir().expect("a directory"));
+        let (addresses, dir) = (addresses(&free_ports(founders + 3)), tempfile::tempdir().expect("a directory"));
         let mut peers = Peers { addresses, founders, running: Vec::new(), dir };
         for _ in 0..founders {
             peers.add(&register).await;

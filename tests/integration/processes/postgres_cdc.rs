@@ -186,6 +186,39 @@ fn a_view_of_pgbench_is_exact_despite_kills_a_join_and_a_restart_of_postgres() {
 }
 
 #[test]
+fn a_postgres_slot_is_read_by_peers_without_data_while_there_are_any() {
+    let Some(postgres) = Postgres::start() else { return };
+    postgres.run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM generate_series(1, 99) n");
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(3, dir.path(), &[]);
+    peers.iter_mut().for_each(|peer| peer.seeds.truncate(1));
+    peers[1..].iter_mut().for_each(|peer| peer.options.push("--no-data".to_owned()));
+    let client = Client(vec![peers[0].address.clone()]);
+    start(&mut peers[..2]);
+    let table = postgres.table("t", "id INT PRIMARY KEY NOT ENFORCED, n INT");
+    client.sql(&format!("{table} CREATE MATERIALIZED VIEW v AS SELECT * FROM t"));
+    let follows = || {
+        postgres.run("UPDATE t SET n = n + 1; INSERT INTO t SELECT MAX(id) + 1, 0 FROM t");
+        client.agrees_with(&postgres, "TABLE t");
+    };
+    let reads = |peer: &Peer| {
+        follows();
+        let is_idle = peer.ask("/metrics").unwrap().1.contains("keystead_delegated_events_total 0");
+        if is_idle { Err(peer.words()) } else { Ok(()) }
+    };
+    until(|| reads(&peers[1]));
+    peers[1].kill();
+    follows();
+    start(&mut peers[2..]);
+    until(|| reads(&peers[2]));
+    peers[0].kill();
+    start(&mut peers[..1]);
+    follows();
+    client.sql("DROP MATERIALIZED VIEW v");
+    assert_eq!(postgres.slots_and_publications(), 0);
+}
+
+#[test]
 fn a_postgres_slot_outlives_a_savepoint_is_watched_by_doctor_and_goes_with_its_job() {
     let Some(postgres) = Postgres::start() else { return };
     postgres

@@ -81,7 +81,7 @@ fn have_joined(names: &[String], records: &Records) -> bool {
 /// earlier removals. Under faults, a late joiner may be unreachable for too long to be waited for.
 async fn count_who_stays(client: &Client, name: &str, shape: &Shape, records: &Records) {
     records.asked.borrow_mut().insert(name.to_owned());
-    let members = until_answered(|| client.members()).await;
+    let members = until_answered(|| members_with_data(client)).await;
     let asked = records.asked.borrow();
     let stays = |member: &&MemberInfo| {
         matches!(member.state, MemberState::Alive | MemberState::Unreachable) && !asked.contains(&member.name)
@@ -90,6 +90,10 @@ async fn count_who_stays(client: &Client, name: &str, shape: &Shape, records: &R
     crate::event!("operator", "before {name} goes, {stay:?} stay");
     let sure = if matches!(records.kind, Kind::Moves | Kind::SlowJoins) { stay.len() } else { shape.sure_to_stay() };
     records.witnessed.promise(COPIES.min(stay.len()).min(sure));
+}
+
+async fn members_with_data(client: &Client) -> keystead::error::Result<Vec<MemberInfo>> {
+    Ok(client.members().await?.into_iter().filter(|member| member.name != super::peer::VISITOR).collect())
 }
 
 /// Removes members that lost their disks, once they have rejoined under new ids.
@@ -121,7 +125,7 @@ pub(super) async fn remove_lost(life: Life, endpoints: Vec<String>, records: Rec
 pub(super) async fn converge(client: &Client, shape: &Shape, records: &Records) {
     let until = Instant::now() + SETTLES_WITHIN;
     loop {
-        let wrong = match (client.members().await, client.partitions().await) {
+        let wrong = match (members_with_data(client).await, client.partitions().await) {
             (Ok(members), Ok(partitions)) => {
                 wrong_members(&members, shape).or_else(|| wrong_placement(&members, &partitions, shape, records))
             }

@@ -108,6 +108,24 @@ pub(super) async fn run_with(
     }
 }
 
+/// The name of the peer without data.
+pub(super) const VISITOR: &str = "visitor";
+
+/// Runs a peer without data for a while. It may fail to join or to leave.
+pub(super) async fn visit(life: &Life, shape: &Shape, (address, seeds): (&str, &[String]), builder: GridBuilder) {
+    let limits = Limits { max_value_bytes: shape.value_bytes, ..Limits::default() };
+    let (name, listen, seeds) = (VISITOR.to_owned(), address.to_owned(), seeds[..shape.founders].to_vec());
+    let config =
+        NodeConfig { name, listen, seeds, data: "/data".into(), insecure: true, limits, ..NodeConfig::default() };
+    let builder = builder.config(config).no_data().ports(ports(life, shape));
+    let started = builder.adjust(|settings| settings.peer.grpc.keepalive = None).start().await;
+    sleep(Duration::from_millis(300 + life.random.next_u64() % 2_500)).await;
+    if let Ok(grid) = started {
+        crate::tally::operations("events read without data", grid.node().pipelines.delegated().1 as usize);
+        grid.shutdown().await;
+    }
+}
+
 /// Whether the disk's faults explain the peer's exit.
 fn disk_excuses(life: &Life, failed: &Error) -> bool {
     let failing = life.disk.has_failed() && failed.code == Code::DiskFailed;
@@ -162,6 +180,10 @@ fn adjust(settings: &mut NodeSettings, shape: &Shape, (observer, witness): (Lead
     settings.housekeeping.checkpoint_bytes = shape.checkpoint_bytes;
     settings.housekeeping.replay_bytes = 0;
     settings.memory = shape.memory;
+    if super::shape::ON_DISK.get() {
+        // A snapshot of one chunk is never sent as files.
+        settings.raft_network.snapshot_chunk_bytes = 1 << 10;
+    }
     settings.receptions.max_held_bytes = shape.held_snapshot_bytes;
     settings.housekeeping.keep_entries = 5;
     settings.housekeeping.max_lag_entries = shape.max_lag_entries;

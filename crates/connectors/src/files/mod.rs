@@ -211,6 +211,10 @@ impl<T: DeserializeOwned + 'static> Source for Files<T> {
         format!("{format} {}{}", place::redacted(&self.path), watched.unwrap_or_default())
     }
 
+    fn is_portable(&self) -> bool {
+        crate::store::is_shared(&self.path)
+    }
+
     fn open(&self, _split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         self.validate()?;
         Ok(Box::new(Reader::open::<T>(&self.path, &self.options, checkpoint)?))

@@ -242,10 +242,31 @@ impl Consumer {
     }
 }
 
+/// librdkafka's default.
+const QUEUE_BYTES: usize = 64 << 20;
+
+/// The size of a buffer that each of a source's splits has. Together they take a sixty-fourth of a memory limit.
+pub(super) fn buffer_bytes(splits: u32, most: usize) -> usize {
+    keystead_util::PROCESS_MEMORY.share(64 * u64::from(splits.max(1)), most).max(1 << 20)
+}
+
 /// A consumer that has reached the cluster. It never joins its group, and moves only where it is told to.
-pub(super) fn connect(kafka: &Kafka, adjust: impl FnOnce(&mut ClientConfig), topic: Option<&str>) -> Result<Consumer> {
-    // By default a full queue stops the fetching for a second.
-    let defaults = [("group.id", "keystead"), ("fetch.queue.backoff.ms", "10"), ("fetch.wait.max.ms", "100")];
+/// `consumers` share the memory of a source.
+pub(super) fn connect(
+    kafka: &Kafka,
+    adjust: impl FnOnce(&mut ClientConfig),
+    topic: Option<&str>,
+    consumers: u32,
+) -> Result<Consumer> {
+    let queued_kib = (buffer_bytes(consumers, QUEUE_BYTES) >> 10).to_string();
+    let defaults = [
+        ("group.id", "keystead"),
+        // By default a full queue stops the fetching for a second.
+        ("fetch.queue.backoff.ms", "10"),
+        ("fetch.wait.max.ms", "100"),
+        // It also bounds a fetch.
+        ("queued.max.messages.kbytes", &queued_kib),
+    ];
     let mut config = kafka.config(&defaults)?;
     kafka.check_allowed(crate::Allowlist::installed())?;
     config.set("enable.auto.commit", "false").set("enable.auto.offset.store", "false");

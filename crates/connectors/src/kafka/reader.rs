@@ -197,7 +197,9 @@ impl KafkaReader {
         if self.is_replaying || self.finds_other_partitions(now)? {
             return self.reconnect(false).map(|()| true);
         }
-        let (mut bytes, limit, mut lane) = (0, ROUND_BYTES / self.topics.splits.clamp(1, 8) as usize, 0);
+        let limit =
+            super::client::buffer_bytes(self.topics.splits, ROUND_BYTES / self.topics.splits.clamp(1, 8) as usize);
+        let (mut bytes, mut lane) = (0, 0);
         let (mut has_changed, mut is_out_of_range) = (false, false);
         while bytes < limit {
             let polled = self.consumer.next(Duration::ZERO, &self.positions, &mut lane)?;

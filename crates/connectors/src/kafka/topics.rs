@@ -136,7 +136,7 @@ impl KafkaTopics {
                 config.set("allow.auto.create.topics", "false");
             }
         };
-        client::connect(&self.kafka, adjust, topic.map(String::as_str))
+        client::connect(&self.kafka, adjust, topic.map(String::as_str), self.splits)
     }
 
     /// Whether there is a pattern, and it covers this topic.

@@ -59,6 +59,10 @@ impl<T: 'static> Source for FromKafka<T> {
         self.topics.splits
     }
 
+    fn is_portable(&self) -> bool {
+        true
+    }
+
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         Ok(decoded::<KafkaReader, _>(self.topics.open(split, checkpoint)?, &self.decode))
     }

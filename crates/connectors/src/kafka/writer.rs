@@ -114,7 +114,7 @@ impl KafkaWriter {
 
     /// Contacts the cluster from this machine, to report a wrong password, property or topic before a launch. Blocks.
     pub fn check(&self) -> Result<()> {
-        client::partitions(&client::connect(&self.kafka, |_| {}, Some(&self.topic))?, &self.topic)?;
+        client::partitions(&client::connect(&self.kafka, |_| {}, Some(&self.topic), 1)?, &self.topic)?;
         let session = self.session(&format!("{}-check", self.prefix), None)?;
         // Only the broker knows its limit. Another error may mean no more than that the user may not have this id.
         if self.delivery == Delivery::ExactlyOnce
@@ -215,7 +215,7 @@ impl KafkaWriter {
         let adjust = |config: &mut rdkafka::ClientConfig| {
             config.set("group.id", name).set("isolation.level", "read_committed");
         };
-        let consumer = client::connect(&self.kafka, adjust, Some(&self.topic))?;
+        let consumer = client::connect(&self.kafka, adjust, Some(&self.topic), 1)?;
         let partitions = client::partitions(&consumer, &self.topic)?.len();
         let mut session = Session { partitions, ..self.session(name, request_bytes)? };
         if self.delivery == Delivery::ExactlyOnce {

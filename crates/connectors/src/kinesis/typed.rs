@@ -52,6 +52,10 @@ impl<T: 'static> Source for FromKinesis<T> {
         self.shards.to_string()
     }
 
+    fn is_portable(&self) -> bool {
+        true
+    }
+
     fn open(&self, _split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         Ok(decoded::<KinesisReader, _>(self.shards.open(checkpoint)?, &self.decode))
     }

@@ -50,6 +50,10 @@ impl<T: DeserializeOwned + 'static> Source for FromPostgres<T> {
         self.table.to_string()
     }
 
+    fn is_portable(&self) -> bool {
+        true
+    }
+
     fn open(&self, _: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         Ok(Box::new(Split { scan: self.table.scan(None, &self.key, checkpoint)?, used: 0 }))
     }

@@ -25,6 +25,11 @@ pub fn is_url(text: &str) -> bool {
     text.split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme))
 }
 
+/// Whether a path names the same files on every machine.
+pub fn is_shared(path: &std::path::Path) -> bool {
+    path.to_str().is_some_and(|text| is_url(text) && !text.get(..5).is_some_and(|it| it.eq_ignore_ascii_case("file:")))
+}
+
 /// A URL without its secret options, for plans, listings and logs. A path is returned as it is.
 pub fn redact(url: &str) -> String {
     match url.split_once("://").filter(|_| is_url(url)) {

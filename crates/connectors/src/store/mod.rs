@@ -14,6 +14,8 @@ mod remote;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use address::is_shared;
 pub use address::{is_url, redact, validate};
 pub use memory::MemoryStores;
 #[doc(hidden)]

@@ -6,6 +6,7 @@ use keystead_base::types::GroupId;
 use keystead_partition::index::Index;
 use keystead_raft::network::TransferStatus;
 use keystead_storage::log::LogHealth;
+use keystead_util::PROCESS_MEMORY;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -61,6 +62,9 @@ pub fn text(node: &Node) -> String {
     let mut plain = readings(node);
     plain.extend(node.doctor.readings());
     plain.extend(node.doctor.worker_readings());
+    let (splits, events) = node.pipelines.delegated();
+    plain.push(("delegated_splits", "Splits of sources that this peer without data reads", splits, false));
+    plain.push(("delegated_events", "Events that it has read from them", events, true));
     let mut registry = Registry::with_prefix("keystead");
     let frames = node.network_stats().iter().map(|stats| (stats.kind, stats.frames_out, stats.bytes_out)).collect();
     registry.register_collector(Box::new(Readings { plain, frames }));
@@ -199,9 +203,11 @@ fn readings(node: &Node) -> Vec<Reading> {
             true,
         ),
         ("on_disk_merged_bytes", "Bytes written to them by merges", trees(|it| &it.merged_bytes), true),
+        ("on_disk_received_bytes", "Bytes of such files from other peers", trees(|it| &it.received_bytes), true),
         ("on_disk_blocks_read", "Blocks that reads did not find in the cache", trees(|it| &it.blocks_read), true),
         ("memory_limit_bytes", "RAM limit for the state in bytes; 0 if unlimited", memory.limit().unwrap_or(0), false),
         ("memory_used_bytes", "Bytes of RAM used by the state, including overhead", memory.used(), false),
+        ("memory_shortages", "Times that the whole process has exceeded the limit", PROCESS_MEMORY.shortages(), true),
         ("memory_changed_bytes", "Bytes of RAM used by rows that are not checkpointed yet", memory.dirty(), false),
         ("memory_evicted_values", "Values evicted from RAM", memory.stats.evicted.load(Relaxed), true),
         ("memory_cold_reads", "Values read from disk", memory.stats.cold_reads.load(Relaxed), true),

@@ -4,6 +4,7 @@
 use crate::cluster::directory::Directory;
 use crate::cluster::wire::{self, kind};
 use crate::replicas::hosting::Hosting;
+use crate::replicas::resident::resident_bytes;
 use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
@@ -35,14 +36,6 @@ pub(crate) struct Figures {
     memory_limit: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory_resident: Option<u64>,
-}
-
-/// The bytes of RAM that this process occupies, if the OS reports them.
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib * 1024)
 }
 
 /// The answer to [`kind::STATS`].

@@ -57,6 +57,8 @@ pub mod kind {
     pub const PIPELINE_FRAME: u8 = 80;
     /// A client's requests to the leaders of a pipeline's partitions.
     pub const PIPELINE_QUERY: u8 = 81;
+    /// A call of a stateless SQL function, for a peer without data.
+    pub const FUNCTION: u8 = 82;
     /// Messages, scripts, addresses and waits of Redis clients.
     pub const REDIS: u8 = 110;
 }

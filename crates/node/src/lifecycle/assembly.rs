@@ -168,6 +168,7 @@ impl Core {
             parking: Arc::new(Parking::new(elections.clone(), settings.parking.clone())),
             snapshots: Snapshots::new(self.links.clone(), move || random.next_u64()),
             throttle: self.throttle(),
+            functions: Arc::new(crate::tasks::functions::FunctionCalls::new(transport.clone())),
             redis: Arc::new(crate::redis::Peers::new(hosting.clone(), router.clone(), watching.clone())),
             stats: Arc::new(Stats::new(hosting.clone(), pipelines.clone())),
             recover: self.recover(&access, &bootstrap),

@@ -97,6 +97,8 @@ pub struct Node {
     pub(crate) elections: Arc<Elections>,
     pub(crate) parking: Arc<Parking>,
     pub pipelines: Arc<Runtime>,
+    #[doc(hidden)]
+    pub functions: Arc<crate::tasks::functions::FunctionCalls>,
     pub(crate) redis: Arc<crate::redis::Peers>,
     /// A handle to this node, for background work that outlives the call that started it.
     pub(crate) myself: Weak<Node>,
@@ -156,6 +158,9 @@ impl Node {
             self.keep(clock::spawn(keeper.disk_keeper(self.directory.clone()).work()));
             self.keep(clock::spawn(keeper.work()));
         }
+        if keystead_util::PROCESS_MEMORY.has_limit() {
+            self.keep(clock::spawn(crate::replicas::resident::watch(parts.ports.threads.clone())));
+        }
         let node = self.clone();
         self.keep(clock::spawn(async move { node.supervise().await }));
     }
@@ -178,6 +183,7 @@ impl Node {
             parking: self.parking.clone(),
             recover: self.recover.clone(),
             pipelines: self.pipelines.clone(),
+            functions: self.functions.clone(),
             redis: self.redis.clone(),
             access: self.access.clone(),
         };

@@ -56,6 +56,8 @@ pub struct PeerCalls {
     pub pipelines: Arc<Runtime>,
     /// Counters for the console.
     pub(crate) stats: Arc<crate::admin::stats::Stats>,
+    /// Calls of workers' functions.
+    pub(crate) functions: Arc<crate::tasks::functions::FunctionCalls>,
     /// Requests for Redis clients.
     pub(crate) redis: Arc<crate::redis::Peers>,
     /// Learns that the first user is coming.
@@ -156,6 +158,7 @@ impl PeerCalls {
             kind::RECOVER => self.recover.recover(true).await.map(|_| Bytes::new()),
             kind::PIPELINE_FRAME => self.pipelines.receive_frame(from.node, &frame.payload).map(|()| Bytes::new()),
             kind::PIPELINE_QUERY => self.pipelines.answer_query(&frame.payload).await,
+            kind::FUNCTION => self.functions.answer(frame.payload).await,
             kind::EXPECT_USERS => self.access.expect_users().await.map(|()| Bytes::new()),
             kind::REDIS => self.redis.answer(&frame.payload).await,
             kind::CANCEL => {

@@ -4,5 +4,6 @@ pub(crate) mod changes;
 mod disk_keeper;
 pub(crate) mod hosting;
 pub(crate) mod memory_keeper;
+pub(crate) mod resident;
 pub(crate) mod rollback;
 pub(crate) mod suspects;

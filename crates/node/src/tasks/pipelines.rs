@@ -81,6 +81,10 @@ impl Cluster for Peer {
         self.directory.greeting().incarnation
     }
 
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.directory.is_alive(node)
+    }
+
     fn view(&self) -> Arc<MetaView> {
         self.directory.view()
     }

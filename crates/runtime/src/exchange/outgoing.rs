@@ -43,7 +43,7 @@ pub(crate) struct Outgoing {
     pub is_idle: bool,
     /// Whether it is a split that waits for a stop, with its checkpoint committed.
     pub is_held: bool,
-    window: usize,
+    pub window: usize,
     bytes: usize,
     /// By rising id. The first is not acknowledged completely.
     batches: VecDeque<Batch>,

@@ -5,7 +5,10 @@
 
 mod account;
 mod attempt;
+mod batch;
+mod delegate;
 mod follow;
+mod guests;
 mod older;
 mod oversized;
 mod pace;
@@ -17,6 +20,9 @@ mod restore;
 mod sink;
 mod stage;
 mod stepper;
+
+pub(super) use account::allowance;
+pub(super) use guests::{Guests, MESSAGE_TAG};
 
 use super::errors::{coded, in_stage};
 use super::exchange::{Chunk, Conclusion, Endpoint, Hub};
@@ -59,6 +65,17 @@ pub(super) struct Launched {
     pub restore: Option<RestoreRow>,
     /// Made when the first shard here loads the savepoint.
     pub plan: tokio::sync::OnceCell<Arc<Plan>>,
+    pub guests: Guests,
+}
+
+impl Launched {
+    /// An empty output for one of a node's senders.
+    fn output(&self, node: usize, sender: u32, shard: u32, fixed_slots: Vec<Option<u16>>) -> Output {
+        let (layout, mut ports) = (&self.layout, self.dataflow.ports(node));
+        ports.iter_mut().zip(fixed_slots).for_each(|(port, slot)| port.fixed_slot = slot);
+        let origin = format!("{}/{:016x}/{sender}", layout.graph.nodes[node].uid, layout.launch);
+        Output::among(ports, layout.numbers.clone(), shard, origin)
+    }
 }
 
 /// What the tasks of one instance share.
@@ -202,16 +219,15 @@ impl Instance {
         view.map(&name).cloned().ok_or_else(dropped).map(Some)
     }
 
-    /// An empty output for one of a node's senders.
+    /// By port of a node: the slot of the replicated map that it writes.
+    fn fixed_slots(&self, node: usize) -> Result<Vec<Option<u16>>> {
+        let graph = &self.layout().graph;
+        let slot = |map: MapDescriptor| map.options.replicated.then(|| slot_in(&map, &[]).0);
+        graph.outputs(node).map(|edge| Ok(self.map_of(graph.edges[edge].to)?.and_then(slot))).collect()
+    }
+
     fn output(&self, node: usize, sender: u32) -> Result<Output> {
-        let layout = self.layout();
-        let mut ports = self.pipeline.dataflow.ports(node);
-        for (port, edge) in ports.iter_mut().zip(layout.graph.outputs(node)) {
-            let replicated = self.map_of(layout.graph.edges[edge].to)?.filter(|map| map.options.replicated);
-            port.fixed_slot = replicated.map(|map| slot_in(&map, &[]).0);
-        }
-        let origin = format!("{}/{:016x}/{sender}", layout.graph.nodes[node].uid, layout.launch);
-        Ok(Output::among(ports, layout.numbers.clone(), self.endpoint.shard, origin))
+        Ok(self.pipeline.output(node, sender, self.endpoint.shard, self.fixed_slots(node)?))
     }
 
     async fn commit(&self, commit: Commit) -> Result<()> {

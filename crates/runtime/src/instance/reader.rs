@@ -3,16 +3,18 @@
 //! A checkpoint is committed only when every record before it has been acknowledged. The next reader starts there and
 //! repeats what came after; the receivers skip what they have.
 
+use super::batch::{Batch, Bounds, Opening, Reading};
+use super::delegate::{Choice, Session};
 use super::{Instance, RETRY, Stop, chunk_of};
 use crate::errors::cut;
 use crate::exchange::Outgoing;
 use crate::stored::{ProgressRow, load_seen};
-use keystead_base::clock::{self, Instant, WallClock};
+use keystead_base::clock::{self, Instant};
 use keystead_base::error::Result;
 use keystead_base::flow::Backoff;
 use keystead_base::planted::{Bug, planted};
 use keystead_partition::executor::Commit;
-use keystead_stream::engine::{Code, Output, Read, Reader, Role, Section, contain, event_end};
+use keystead_stream::engine::{Read, Role, Section, event_end};
 use keystead_stream::{Error, ErrorKind, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,36 +24,25 @@ use tokio::sync::Notify;
 /// A source waits while this much of its output is unacknowledged, over all of its splits.
 const SOURCE_WINDOW: usize = 16 << 20;
 const BATCH_BYTES: usize = 1 << 20;
-/// Bounds a batch whose events are mostly filtered out.
-const BATCH_EVENTS: u64 = 1 << 17;
-/// The clock is read once for this many events.
-const CLOCK_EVERY: u64 = 64;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 const HELD_PAUSE: Duration = Duration::from_millis(100);
 const ALIGNMENT_PAUSE: Duration = Duration::from_millis(10);
-const MAX_CHECKPOINT_BYTES: usize = 2 << 20;
 
-/// The part of a split that moves to a thread for each batch.
-struct Reading {
-    code: Code,
-    split: u32,
-    /// `None` until the first batch, and after an error.
-    reader: Option<Box<dyn Reader>>,
-    out: Output,
-    /// The state after the last batch.
-    progress: ProgressRow,
-    clock: Arc<dyn WallClock>,
-    interval: Duration,
-    batch_bytes: usize,
-    /// A batch ends when the watermark has passed this.
-    ceiling: Timestamp,
+/// Where a split's reader is.
+enum Place {
+    /// `None` while a thread has it.
+    Here(Option<Box<Reading>>),
+    Away(Box<Session>),
 }
 
 pub(super) struct Split<'a> {
     instance: &'a Instance,
     node: usize,
     split: u32,
-    reading: Option<Reading>,
+    /// Its `progress` is the state after the last batch.
+    opening: Opening,
+    place: Place,
+    choice: Choice,
     /// The state after each batch in flight.
     in_flight: VecDeque<ProgressRow>,
     delivered: ProgressRow,
@@ -60,35 +51,39 @@ pub(super) struct Split<'a> {
     wake: Arc<Notify>,
 }
 
+/// That of each split. It shrinks as further pipelines start, and while memory is short.
+fn window(instance: &Instance, node: usize) -> usize {
+    let splits = if let Role::Source { splits, .. } = instance.layout().graph.nodes[node].role { splits } else { 1 };
+    (SOURCE_WINDOW.min(instance.pipeline.env.allowance().unwrap_or(usize::MAX)) / splits as usize).max(256 << 10)
+}
+
 impl<'a> Split<'a> {
     pub fn load(instance: &'a Instance, node: usize, split: u32) -> Result<Self> {
         let (layout, wake) = (instance.layout(), Arc::<Notify>::default());
         let progress = instance.progress(node, split)?;
-        let splits = if let Role::Source { splits, .. } = layout.graph.nodes[node].role { splits as usize } else { 1 };
-        let limit = instance.endpoint.port.rows.memory().limit().map_or(usize::MAX, |limit| (limit / 16) as usize);
-        let window = (SOURCE_WINDOW.min(limit) / splits).max(256 << 10);
-        let mut outgoing = Outgoing::new(window);
+        let mut outgoing = Outgoing::new(window(instance, node));
         outgoing.watermark = if progress.ended { Timestamp::MAX } else { progress.watermark };
         instance.endpoint.shared().senders.insert((node, split), (outgoing, wake.clone()));
-        let mut out = instance.output(node, split)?;
-        out.reset(0, progress.watermark, progress.metrics.clone());
-        if !planted(Bug::ReplayAll) {
-            out.skip(load_seen(&instance.endpoint.port.rows, layout.progress(node), split)?);
-        }
-        let reading = Reading {
-            code: instance.pipeline.dataflow.code()[node].clone(),
-            split,
-            reader: None,
-            out,
+        let seen = load_seen(&instance.endpoint.port.rows, layout.progress(node), split)?;
+        let opening = Opening {
+            shard: instance.endpoint.shard,
+            fixed_slots: instance.fixed_slots(node)?,
+            seen: if planted(Bug::ReplayAll) { Vec::new() } else { seen },
             progress: progress.clone(),
-            clock: instance.pipeline.env.clock.clone(),
-            interval: layout.commit_interval(),
-            batch_bytes: BATCH_BYTES.min(window / 2),
-            ceiling: Timestamp::MAX,
         };
-        let (reading, in_flight, delivered, committed_at) =
-            (Some(reading), VecDeque::new(), progress.clone(), Instant::now());
-        Ok(Split { instance, node, split, reading, in_flight, delivered, committed: progress, committed_at, wake })
+        Ok(Split {
+            instance,
+            node,
+            split,
+            place: Place::Here(Some(Reading::new(&instance.pipeline, node, split, opening.clone()))),
+            opening,
+            choice: Choice::new(node, split),
+            in_flight: VecDeque::new(),
+            delivered: progress.clone(),
+            committed: progress,
+            committed_at: Instant::now(),
+            wake,
+        })
     }
 
     pub async fn work(mut self) -> Result<(), Stop> {
@@ -100,24 +95,25 @@ impl<'a> Split<'a> {
         let first_pauses = Backoff::new(layout.least_interval(), layout.commit_interval());
         let mut pauses = first_pauses;
         while !self.committed.ended {
+            let window = window(instance, self.node);
+            self.outgoing(|outgoing| outgoing.window = window);
             self.settle(|split| split.outgoing(|outgoing| outgoing.usage() < 1.0)).await?;
             self.wait_while_held().await?;
-            let Some(mut reading) = self.reading.take() else { break };
-            reading.ceiling = self.ceiling();
+            if self.move_if_due().await? {
+                // The time that a failed reader has taken does not make the split idle.
+                (last_event, quiet_for) = (Instant::now(), None);
+            }
+            let (before, ceiling) =
+                ((self.opening.progress.events_in, self.opening.progress.watermark), self.ceiling());
             // An idle split must still follow the others, and one that only waits here does not become idle.
-            if reading.out.watermark() > reading.ceiling && !self.outgoing(|outgoing| outgoing.is_idle) {
-                (self.reading, last_event, quiet_for) = (Some(reading), Instant::now(), None);
+            if before.1 > ceiling && !self.outgoing(|outgoing| outgoing.is_idle) {
+                (last_event, quiet_for) = (Instant::now(), None);
                 clock::sleep(ALIGNMENT_PAUSE).await;
                 continue;
             }
-            let before = (reading.progress.events_in, reading.progress.watermark);
-            self.follow_others_if_idle(&mut reading.out, quiet_for);
-            let (reading, batch) = instance.pipeline.pool.io(move || reading.read_batch()).await?;
-            if reading.reader.as_ref().is_some_and(|reader| reader.is_backfilling()) {
-                last_event = Instant::now();
-            }
-            let after = self.reading.insert(reading).progress.clone();
-            let (sections, read) = match batch {
+            let bounds = Bounds { floor: self.floor(quiet_for), ceiling, bytes: BATCH_BYTES.min(window / 2) };
+            let Some(batch) = self.read(bounds).await? else { continue };
+            let Batch { sections, read, progress: after, is_backfilling, is_cheap_to_poll } = match batch {
                 Ok(batch) => batch,
                 Err(error) => {
                     if error.is_about_one_event() {
@@ -132,7 +128,11 @@ impl<'a> Split<'a> {
                     continue;
                 }
             };
-            backoff = RETRY;
+            (backoff, self.opening.progress) = (RETRY, after.clone());
+            self.choice.stays = is_backfilling;
+            if is_backfilling {
+                last_event = Instant::now();
+            }
             instance.endpoint.set_error(self.node, self.split, None);
             let has_events = after.events_in > before.0;
             quiet_for = (!has_events).then(|| last_event.elapsed());
@@ -158,9 +158,7 @@ impl<'a> Split<'a> {
             }
             match read {
                 Read::Pending => {
-                    let reader = self.reading.as_ref().and_then(|reading| reading.reader.as_ref());
-                    let is_soon = reader.is_some_and(|reader| reader.is_cheap_to_poll())
-                        && !self.outgoing(|outgoing| outgoing.is_backed_up());
+                    let is_soon = is_cheap_to_poll && !self.outgoing(|outgoing| outgoing.is_backed_up());
                     clock::sleep(if is_soon { pauses.next_delay() } else { layout.commit_interval() }).await;
                 }
                 Read::Commit | Read::End => {
@@ -173,6 +171,40 @@ impl<'a> Split<'a> {
         self.outgoing(|outgoing| outgoing.watermark = Timestamp::MAX);
         instance.endpoint.news.note_progress();
         Ok(())
+    }
+
+    /// `None` if another peer has failed to read. It is then read elsewhere, and only an error here counts.
+    async fn read(&mut self, bounds: Bounds) -> Result<Option<Result<Batch, Error>>> {
+        let pipeline = &self.instance.pipeline;
+        match &mut self.place {
+            Place::Here(place) => {
+                let reading = place.take().ok_or_else(|| keystead_base::error::Error::internal("a reader is lost"))?;
+                let (reading, batch) = pipeline.pool.io(move || reading.read_batch(bounds)).await?;
+                *place = Some(reading);
+                Ok(Some(batch))
+            }
+            Place::Away(session) => {
+                let batch = session.read(pipeline, bounds).await;
+                Ok(batch.inspect_err(|error| self.choice.avoid(pipeline, session, error)).ok().map(Ok))
+            }
+        }
+    }
+
+    /// A reader moves as it does at a failover: the next one starts at a committed checkpoint. Returns whether it has.
+    async fn move_if_due(&mut self) -> Result<bool> {
+        let (pipeline, node, split) = (&self.instance.pipeline, self.node, self.split);
+        let Some(peer) = self.choice.changed(pipeline) else { return Ok(false) };
+        self.settle(|split| split.in_flight.is_empty()).await?;
+        self.commit().await?;
+        if let Place::Away(session) = &self.place {
+            session.close(pipeline).await;
+        }
+        self.opening.progress = self.committed.clone();
+        self.place = match peer {
+            Some(peer) => Place::Away(Session::new(pipeline, peer, (node, split), self.opening.clone())?),
+            None => Place::Here(Some(Reading::new(pipeline, node, split, self.opening.clone()))),
+        };
+        Ok(true)
     }
 
     fn outgoing<T: Default>(&self, work: impl FnOnce(&mut Outgoing) -> T) -> T {
@@ -201,14 +233,16 @@ impl<'a> Split<'a> {
         self.instance.pipeline.hub.least_active(sources) + *drift
     }
 
-    fn follow_others_if_idle(&self, out: &mut Output, quiet_for: Option<Duration>) {
+    /// The watermark of the other splits, if this one is idle.
+    fn floor(&self, quiet_for: Option<Duration>) -> Timestamp {
         let Role::Source { idle_after_ms: Some(ms), .. } = self.instance.layout().graph.nodes[self.node].role else {
-            return;
+            return Timestamp::MIN;
         };
-        if quiet_for.is_some_and(|quiet_for| quiet_for >= Duration::from_millis(ms)) {
-            self.outgoing(|outgoing| outgoing.is_idle = true);
-            out.advance_watermark(self.instance.pipeline.hub.watermark(self.node));
+        if quiet_for.is_none_or(|quiet_for| quiet_for < Duration::from_millis(ms)) {
+            return Timestamp::MIN;
         }
+        self.outgoing(|outgoing| outgoing.is_idle = true);
+        self.instance.pipeline.hub.watermark(self.node)
     }
 
     /// Takes in acknowledgements and commits checkpoints until the condition holds.
@@ -236,67 +270,5 @@ impl<'a> Split<'a> {
         self.instance.commit(commit).await?;
         (self.committed, self.committed_at) = (self.delivered.clone(), Instant::now());
         Ok(())
-    }
-}
-
-impl Reading {
-    /// Reads a batch, and says how it ended. An error leaves the state as it was before the batch.
-    fn read_batch(mut self) -> (Self, Result<(Vec<Section>, Read), Error>) {
-        let mut limit = BATCH_EVENTS;
-        loop {
-            let mut next = self.progress.events_in;
-            let batch = contain(|| self.try_read_batch(&mut next, limit));
-            let Err(error) = &batch else { return (self, batch) };
-            self.reader = None;
-            self.out.reset(0, self.progress.watermark, self.progress.metrics.clone());
-            // The events in front of a bad one become a batch of their own, so that the pipeline stops exactly there.
-            let good = next - self.progress.events_in;
-            if !error.is_about_one_event() || !(1..limit).contains(&good) {
-                return (self, batch);
-            }
-            limit = good;
-        }
-    }
-
-    /// Reads at most `limit` events. `next` follows the number of the event that is being read.
-    fn try_read_batch(&mut self, next: &mut u64, limit: u64) -> Result<(Vec<Section>, Read), Error> {
-        let reader = match (&mut self.reader, &self.code) {
-            (Some(reader), _) => reader,
-            (closed, Code::Source(open)) => closed.insert(open(self.split, self.progress.checkpoint.as_deref())?),
-            _ => return Err(Error::new(ErrorKind::Fatal, "the node is not a source")),
-        };
-        let (first, began) = (self.progress.events_in, Instant::now());
-        let (mut now, mut read) = (Timestamp::MIN, Read::Event);
-        while read == Read::Event && self.out.bytes() < self.batch_bytes && *next - first < limit {
-            if (*next - first).is_multiple_of(CLOCK_EVERY) {
-                if *next > first && began.elapsed() >= self.interval {
-                    break;
-                }
-                now = Timestamp(self.clock.unix_ms().cast_signed());
-            }
-            self.out.begin_event(*next);
-            read = reader.read(now, &mut self.out)?;
-            *next += u64::from(read == Read::Event);
-            if self.out.watermark() > self.ceiling {
-                break;
-            }
-        }
-        if *next > first || read != Read::Pending {
-            let checkpoint = reader.checkpoint()?;
-            if checkpoint.len() > MAX_CHECKPOINT_BYTES {
-                let cause = format!("the source's checkpoint has {} bytes, which is too large", checkpoint.len());
-                return Err(Error::new(ErrorKind::Fatal, cause));
-            }
-            self.progress.progress = reader.progress();
-            self.progress.checkpoint = Some(checkpoint.into());
-        }
-        let (emitted, rejected) = self.out.take_counts();
-        self.progress.events_in = *next;
-        self.progress.events_out += emitted;
-        self.progress.dead_letters += rejected;
-        self.progress.watermark = self.out.watermark();
-        self.progress.metrics.clone_from(self.out.metrics());
-        self.progress.ended = read == Read::End;
-        Ok((self.out.take(), read))
     }
 }

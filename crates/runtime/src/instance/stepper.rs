@@ -378,7 +378,8 @@ impl<'a> Stepper<'a> {
 
     async fn limit_caches(&mut self) -> Result<()> {
         let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        while !self.account.admit_caches(cached(&self.stages), self.instance.layout().shards) {
+        let (shards, allowance) = (self.instance.layout().shards, self.instance.pipeline.env.allowance());
+        while !self.account.admit_caches(cached(&self.stages), shards, allowance) {
             // Freeing a large cache takes too long for the thread that serves requests.
             let mut stages = std::mem::take(&mut self.stages);
             let job = move |_: &Heartbeat| {

@@ -243,10 +243,11 @@ impl Runtime {
     /// Answers another peer's query.
     pub fn answer_query<'a>(&'a self, payload: &'a [u8]) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
-            if payload.first() == Some(&super::backup::MESSAGE_TAG) {
-                return self.answer_backup(payload).await;
+            match payload.first() {
+                Some(&super::backup::MESSAGE_TAG) => self.answer_backup(payload).await,
+                Some(&super::instance::MESSAGE_TAG) => self.read_for_leader(payload).await,
+                _ => encode(&self.answer(decode(payload)?).await?),
             }
-            encode(&self.answer(decode(payload)?).await?)
         })
     }
 
@@ -357,12 +358,20 @@ fn not_found(row: &PipelineRow, what: &str, name: &str, known: Vec<String>) -> E
 }
 
 fn encode<T: Serialize>(message: &T) -> Result<Bytes> {
-    let mut out = vec![VERSION];
+    encode_tagged(VERSION, message)
+}
+
+pub(crate) fn encode_tagged<T: Serialize>(tag: u8, message: &T) -> Result<Bytes> {
+    let mut out = vec![tag];
     rmp_serde::encode::write_named(&mut out, message).map_err(|error| Error::internal(error.to_string()))?;
     Ok(out.into())
 }
 
 fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
-    let body = payload.strip_prefix(&[VERSION]).ok_or_else(unexpected)?;
+    decode_tagged(VERSION, payload)
+}
+
+pub(crate) fn decode_tagged<T: DeserializeOwned>(tag: u8, payload: &[u8]) -> Result<T> {
+    let body = payload.strip_prefix(&[tag]).ok_or_else(unexpected)?;
     keystead_base::types::msgpack::from_slice(body).map_err(|_| unexpected())
 }

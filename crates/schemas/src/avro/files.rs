@@ -105,6 +105,10 @@ impl<T: DeserializeOwned + 'static> Source for AvroFiles<T> {
         describe(&self.path)
     }
 
+    fn is_portable(&self) -> bool {
+        store::is_shared(&self.path)
+    }
+
     fn open(&self, _: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         self.options.validate()?;
         let files = BinaryFiles::open(&self.path, &self.options, checkpoint)?;

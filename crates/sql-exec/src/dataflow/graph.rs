@@ -62,8 +62,10 @@ pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, L
     let mut builder = Builder { plan, functions, graph, code, places, layout, steps: 0 };
     builder.add_nodes()?;
     let key_columns = builder.key_columns();
+    let portable = builder.places.values().filter_map(Place::portable_source).collect();
     builder.connect()?;
     let mut dataflow = Dataflow::new(builder.graph, builder.code)?;
+    dataflow.portable = portable;
     for (at, columns) in key_columns {
         dataflow.set_json_keys(at, Arc::new(columns));
     }
@@ -149,6 +151,17 @@ enum Place {
     },
     /// The first node of a sink, the routing into it, and the step that emits to it with the port 0.
     Sink(Option<(usize, Routing, Step)>),
+}
+
+impl Place {
+    fn portable_source(&self) -> Option<usize> {
+        match self {
+            Place::Source { at, table: Some(tables::Source { is_portable: true, .. }), .. } | Place::Capture(at) => {
+                Some(*at)
+            }
+            _ => None,
+        }
+    }
 }
 
 struct Builder<'a> {

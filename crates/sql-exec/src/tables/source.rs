@@ -21,6 +21,8 @@ pub(crate) struct Source {
     pub(crate) label: String,
     pub(crate) splits: u32,
     pub(crate) idle_after_ms: Option<u64>,
+    /// See `keystead_stream::Source::is_portable`.
+    pub(crate) is_portable: bool,
     pub(crate) open: Open,
 }
 
@@ -31,7 +33,7 @@ impl Source {
         open: impl Fn(u32, Option<&[u8]>) -> Result<R> + Send + Sync + 'static,
     ) -> Source {
         let open: Open = Arc::new(move |split, checkpoint| Ok(Box::new(open(split, checkpoint)?)));
-        Source { label, splits, idle_after_ms: None, open }
+        Source { label, splits, idle_after_ms: None, is_portable: true, open }
     }
 }
 

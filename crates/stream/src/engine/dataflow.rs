@@ -8,7 +8,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::key::KeyFormat;
 use crate::time::Timestamp;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Builds the dataflow of one kind of pipeline from its arguments. It runs on every peer and must not do I/O.
@@ -62,6 +62,9 @@ pub struct Dataflow {
     /// By source.
     #[doc(hidden)]
     pub resources: BTreeMap<usize, Arc<dyn super::ExternalResource>>,
+    /// The sources that peers without data may read.
+    #[doc(hidden)]
+    pub portable: BTreeSet<usize>,
 }
 
 impl Dataflow {
@@ -92,6 +95,7 @@ impl Dataflow {
             mapper: None,
             alignments: BTreeMap::new(),
             resources: BTreeMap::new(),
+            portable: BTreeSet::new(),
         })
     }
 

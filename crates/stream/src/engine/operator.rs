@@ -52,7 +52,7 @@ pub trait Operator: Send {
 }
 
 /// What one call of [`Reader::read`] did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum Read {
     /// It consumed one input item: emitted its records, filtered it out or rejected it.

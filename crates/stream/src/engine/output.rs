@@ -50,7 +50,7 @@ pub struct Port {
 }
 
 /// The records for one receiver on one edge.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Section {
     /// The index among the node's outgoing edges.
     pub port: usize,

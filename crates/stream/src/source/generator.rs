@@ -46,6 +46,10 @@ impl<T: 'static> Source for Generator<T> {
         self.splits
     }
 
+    fn is_portable(&self) -> bool {
+        true
+    }
+
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         let damaged = |_| Error::new(ErrorKind::Fatal, "a generator's checkpoint is damaged");
         let done = checkpoint.map_or(Ok([0; 8]), <[u8; 8]>::try_from).map_err(damaged)?;

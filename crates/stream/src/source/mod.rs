@@ -52,6 +52,9 @@ impl Pipeline {
         if let Some(resource) = source.external_resource() {
             self.add_resource(self.node_count(), Arc::new(reader::TypedResource(resource)));
         }
+        if source.is_portable() {
+            self.mark_portable(self.node_count());
+        }
         self.add_source(uid, label, Role::Source { splits, idle_after_ms: None }, move |node, policy, tap, settings| {
             node.role = Role::Source { splits, idle_after_ms: settings.idle_after_ms };
             let keeps_input = policy == ErrorPolicy::DeadLetter;

@@ -36,6 +36,10 @@ impl<S: Source<Event: Serialize>, T: 'static> Source for Parsed<S, T> {
         self.source.external_resource()
     }
 
+    fn is_portable(&self) -> bool {
+        self.source.is_portable()
+    }
+
     fn open(&self, split: u32, checkpoint: Option<&[u8]>) -> Result<Box<dyn SplitReader<T>>> {
         Ok(Box::new(ParsedSplit { split: self.source.open(split, checkpoint)?, parse: Arc::clone(&self.parse) }))
     }

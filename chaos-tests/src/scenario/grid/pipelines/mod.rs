@@ -2,6 +2,7 @@
 //!
 //! The seed draws the grid, the faults, who joins and leaves, and the pipeline's sources and settings. Besides the
 //! planned faults, a peer crashes right after it has published a batch. Runs are short and their faults dense.
+//! In some, a peer without data comes and goes, and reads the generated source meanwhile.
 
 mod clients;
 mod definition;
@@ -160,19 +161,31 @@ pub(super) fn draw_plan(seed: u64, shape: &Shape, calm_until: Duration) -> Plan 
     Plan::draw(&mut Dice::new(seed, "nemesis"), &profile)
 }
 
+fn register(builder: GridBuilder, run: &Run, host: &str) -> GridBuilder {
+    let kinds = [(definition::NAME, run.folders.clone()), (definition::COPY, run.copies.clone())];
+    kinds.into_iter().fold(builder.stores(Arc::new(run.stores.clone())), |builder, (kind, folders)| {
+        let host = host.to_owned();
+        builder.pipeline(kind, move |p, workload| definition::define(p, kind, workload, &folders, &host))
+    })
+}
+
 fn add_peers(simulation: &mut Simulation, run: &Rc<Run>) {
     for name in run.shape.names() {
         let run = run.clone();
         simulation.machine(&name, move |life| {
-            let kinds = [(definition::NAME, run.folders.clone()), (definition::COPY, run.copies.clone())];
-            let (stores, host) = (Arc::new(run.stores.clone()), life.name.clone());
-            let register = move |builder: GridBuilder| {
-                kinds.into_iter().fold(builder.stores(stores), |builder, (kind, folders)| {
-                    let host = host.clone();
-                    builder.pipeline(kind, move |p, workload| definition::define(p, kind, workload, &folders, &host))
-                })
-            };
+            let (code, host) = (run.clone(), life.name.clone());
+            let register = move |builder| register(builder, &code, &host);
             peer::run_with(life, run.shape.clone(), run.endpoints.clone(), run.records.clone(), register)
+        });
+    }
+    if Dice::new(run.workload.seed, peer::VISITOR).per_mille(350) {
+        let (run, address) = (run.clone(), shape::address(simulation, peer::VISITOR));
+        simulation.client(peer::VISITOR, move |life| async move {
+            sleep(CALM_UNTIL / 2).await;
+            while trace::now() < QUIET_FROM {
+                let builder = register(keystead::Grid::builder(), &run, peer::VISITOR);
+                peer::visit(&life, &run.shape, (&address, &run.endpoints), builder).await;
+            }
         });
     }
 }

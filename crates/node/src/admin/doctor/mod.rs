@@ -27,6 +27,7 @@ use keystead_partition::HeatReading;
 use keystead_partition::index::Index;
 use keystead_storage::disk::DiskSpace;
 use keystead_transactions::stored;
+use keystead_util::PROCESS_MEMORY;
 pub use keystead_wire::report::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 pub use observations::PeerReport;
 use observations::{Busy, GridObservations, MAX_LAGS, Ongoing, PartitionObservations, PeerObservations};
@@ -128,6 +129,7 @@ impl Doctor {
             memory_used: parts.memory.used(),
             memory_limit: parts.memory.limit().unwrap_or(0),
             memory_exhausted: parts.memory.is_exhausted(),
+            memory_over: PROCESS_MEMORY.is_short().then(crate::replicas::resident::resident_bytes).flatten(),
             largest_partition: led
                 .iter()
                 .filter(|(group, _)| view.is_in_use(*group))

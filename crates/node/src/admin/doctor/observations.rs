@@ -28,6 +28,9 @@ pub struct PeerReport {
     pub memory_limit: u64,
     /// Whether writes are rejected because nothing is left to evict.
     pub memory_exhausted: bool,
+    /// The resident bytes of its process, while they are too many for the limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_over: Option<u64>,
     /// Bytes of keys and values in the largest partition that it leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub largest_partition: Option<u64>,
@@ -255,6 +258,7 @@ mod tests {
             memory_used: 11,
             memory_limit: 12,
             memory_exhausted: false,
+            memory_over: None,
             largest_partition: None,
             largest_on_disk: None,
             awaiting_merges: Vec::new(),

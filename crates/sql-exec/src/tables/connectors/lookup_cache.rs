@@ -4,6 +4,7 @@ use crate::data::Row;
 use crate::tables::Table;
 use crate::tables::lookup::Find;
 use keystead_stream::{Result, Timestamp};
+use keystead_util::PROCESS_MEMORY;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ pub(super) const OPTIONS: [&str; 6] = [
     "lookup.partial-cache.cache-missing-key",
 ];
 const USUAL_CACHED_ROWS: u64 = 100_000;
+/// A generation's rows while the process is short of memory.
+const FEW_ROWS: usize = 1_000;
 
 /// Checks the values of the options.
 pub(super) fn check(table: &Table) -> Result<()> {
@@ -79,7 +82,7 @@ impl Cache {
             let mut cache = lock();
             cache.newer.insert(key.to_vec(), (now + self.lifetime, rows.clone()));
             cache.rows += rows.len().max(1);
-            if cache.rows * 2 >= self.most_rows {
+            if cache.rows * 2 >= self.most_rows || PROCESS_MEMORY.is_short() && cache.rows >= FEW_ROWS {
                 (cache.older, cache.rows) = (std::mem::take(&mut cache.newer), 0);
             }
         }

@@ -126,6 +126,12 @@ pub(super) fn wrong_clock(observations: &GridObservations) -> Vec<Finding> {
 pub(super) fn short_of_memory(observations: &GridObservations) -> Vec<Finding> {
     let finding = |(peer, report): (&PeerObservations, &PeerReport)| {
         let (used, limit) = (report.memory_used, report.memory_limit);
+        if let Some(resident) = report.memory_over.filter(|_| !report.memory_exhausted) {
+            let what = format!("{} has reached its memory limit, and slows its queries and sources", peer.name);
+            let remedy = "raise --memory-limit, run fewer jobs and queries at once, or add peers without data";
+            let shown = format!("the process takes {}, and the limit is {}", bytes(resident), bytes(limit));
+            return Some(Finding::new(Severity::Warning, "memory", what, remedy).shown_by(shown));
+        }
         if limit == 0 || (used < limit / 100 * MEMORY_PERCENT && !report.memory_exhausted) {
             return None;
         }

@@ -329,6 +329,8 @@ fn memory_and_user_code() {
     check("much", used(89, false), &[]);
     check("near", used(95, false), &[(Warning, "memory", &["n1 is near", "95 MiB of 100 MiB"])]);
     check("at the limit", used(99, true), &[(Critical, "memory", &["n1 rejects writes"])]);
+    let over = |observations: &mut GridObservations| report(observations, 1).memory_over = Some(600 << 20);
+    check("the process is over it", over, &[(Warning, "memory", &["n1 has reached", "takes 600 MiB"])]);
     let unlimited = |observations: &mut GridObservations| report(observations, 1).memory_limit = 0;
     check("no limit", unlimited, &[]);
 

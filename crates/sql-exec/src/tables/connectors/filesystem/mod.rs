@@ -164,14 +164,15 @@ impl Connector for Filesystem {
 
     fn source(&self, table: &Table, read: &[usize]) -> Result<Source> {
         let scan = Arc::new(Scan { table: table.clone(), spec: Spec::new(table)?, read: read.to_vec() });
-        let label = scan.spec.label(table);
-        Ok(match scan.spec.format.clone() {
+        let (label, is_portable) = (scan.spec.label(table), store::is_shared(&scan.spec.path));
+        let source = match scan.spec.format.clone() {
             Some(_) if table.value_format() == schemas::AVRO => {
                 Source::new(label, 1, move |_, checkpoint| avro::Reader::open(&scan, checkpoint))
             }
             Some(format) => Source::new(label, 1, move |_, checkpoint| text::Reader::open(&scan, &format, checkpoint)),
             None => Source::new(label, 1, move |_, checkpoint| parquet::Reader::open(&scan, checkpoint)),
-        })
+        };
+        Ok(Source { is_portable, ..source })
     }
 
     fn target(&self, table: &Table) -> Result<Target> {

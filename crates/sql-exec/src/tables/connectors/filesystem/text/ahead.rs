@@ -8,6 +8,7 @@ use crate::tables::source::{Batch, Prepare, Prepared};
 use keystead_connectors::TextFiles;
 use keystead_stream::Result;
 use keystead_stream::engine::{CancelOnDrop, Cancellation};
+use keystead_util::PROCESS_MEMORY;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -22,6 +23,8 @@ static THREADS: LazyLock<usize> =
 
 /// The files that a process decodes ahead at a time.
 const MOST_FILES: usize = 4;
+/// Under a memory limit, one for so many bytes of it. A file takes up to 80 MiB.
+const LIMIT_PER_FILE: u64 = 512 << 20;
 static FILES: AtomicUsize = AtomicUsize::new(0);
 
 /// One of [`MOST_FILES`].
@@ -87,7 +90,7 @@ impl Ahead {
     /// `None` without a second core or a permit.
     pub(super) fn start(records: impl Fn() -> Records, prepare: Option<&Prepare>, piece_bytes: usize) -> Option<Self> {
         let (others, permit) = (FILES.fetch_add(1, Relaxed), Permit);
-        if others >= MOST_FILES {
+        if others >= PROCESS_MEMORY.share(LIMIT_PER_FILE, MOST_FILES) || PROCESS_MEMORY.is_short() {
             return None;
         }
         let (worker, cancellation) =

@@ -4,7 +4,7 @@
 
 use super::members::intend;
 use super::moves::{Liveness, MoveLimits, MovePlan, PlannedMove, moved, plan_all};
-use super::planner::{RowChange, joined, missing};
+use super::planner::{RowChange, formed, joined, missing};
 use super::rows::{MemberIntent, MemberRow, PlacementRow, TaskMark};
 use super::view::MetaView;
 use super::{MetaKey, codec::Extra};
@@ -96,6 +96,11 @@ pub fn preview(
     // A preview ignores any pause.
     simulated.pause = None;
     simulated.extensions.partitions.settle();
+    // The planner skips a group that is still forming, as in a new grid, but would move it later.
+    for group in view.placement.keys() {
+        let change = formed(&simulated, *group)?;
+        write(&mut simulated, change.as_slice())?;
+    }
     let new = add(&mut simulated, what_if)?;
     liveness.alive.extend(&new);
     for (members, intent) in [(&what_if.drain, MemberIntent::Draining), (&what_if.remove, MemberIntent::Removing)] {

@@ -41,6 +41,15 @@ fn where_nothing_is_imagined_nothing_moves() {
 }
 
 #[test]
+fn partitions_that_are_still_forming_move_too() {
+    let (formed, liveness) = grid(3, 4);
+    let what_if = what_if(1, &[], &["n2"]);
+    let preview = shown(&Rows::founded_with(3, 4, 3), &liveness, &what_if).expect("a preview");
+    assert_eq!((preview.moves.len(), then(&preview, "new-1").0), (4, 4));
+    assert_eq!(preview, shown(&formed, &liveness, &what_if).expect("a preview"));
+}
+
+#[test]
 fn the_parents_of_a_split_are_not_counted() {
     let rows = just_split();
     let liveness = Liveness { alive: rows.view().members.keys().copied().collect(), ..Liveness::default() };

@@ -22,6 +22,8 @@ const TRACKED_PER_GRID: usize = 196_608;
 const MIN_TRACKED: usize = 16_384;
 /// Entries sampled per victim; according to Redis' documentation, ten is very close to true LRU.
 pub(crate) const SAMPLES: usize = 10;
+/// Draws per victim. A spared entry is no sample, and a large write spares most entries.
+const MAX_DRAWS: usize = 16 * SAMPLES;
 
 /// The initial counter, which protects a new entry from immediate eviction.
 const FIRST_COUNT: u8 = 5;
@@ -134,14 +136,14 @@ impl AccessStats {
     pub(crate) fn victim(&self, now_ms: u64, spared: &BTreeSet<Bytes>, random: &dyn Random) -> Option<Bytes> {
         // Examine a small set exhaustively: samples would repeat.
         let few = self.all.len() <= 4 * SAMPLES;
-        let draws = if few { self.all.len() } else { SAMPLES };
+        let (draws, samples) = if few { (self.all.len(), self.all.len()) } else { (MAX_DRAWS, SAMPLES) };
         let draw = |turn: usize| if few { turn } else { (random.next_u64() % self.all.len() as u64) as usize };
         let is_free = |one: &&Use| !spared.contains(&one.row);
-        let worst =
-            (0..draws).map(|turn| &self.all[draw(turn)]).filter(is_free).min_by_key(|one| match self.eviction {
-                Eviction::Lfu => (one.count_at(now_ms), one.number),
-                Eviction::Lru | Eviction::None => (0, one.number),
-            });
+        let sample = (0..draws).map(|turn| &self.all[draw(turn)]).filter(is_free).take(samples);
+        let worst = sample.min_by_key(|one| match self.eviction {
+            Eviction::Lfu => (one.count_at(now_ms), one.number),
+            Eviction::Lru | Eviction::None => (0, one.number),
+        });
         let any = || {
             let (before, from) = self.all.split_at(draw(0));
             from.iter().chain(before).find(is_free)

@@ -42,6 +42,21 @@ fn a_partition_has_its_share_of_a_maps_limits() {
 }
 
 #[test]
+fn a_write_that_needs_most_of_the_room_keeps_the_entries_last_used() {
+    let (mut uses, rng) = (AccessStats::new(Eviction::Lru, 12), rng());
+    for number in 0..1_000 {
+        uses.used(&row(number), 10, &rng);
+    }
+    for _ in 0..20 {
+        let mut victims = none_spared();
+        while victims.len() < 900 {
+            victims.insert(uses.victim(20, &victims, &rng).expect("a victim"));
+        }
+        assert_eq!((990..1_000).find(|number| victims.contains(&row(*number))), None);
+    }
+}
+
+#[test]
 fn of_a_few_entries_exactly_the_one_idle_for_longest_goes() {
     let (mut uses, rng) = (AccessStats::new(Eviction::Lru, 12), rng());
     for (number, at_ms) in [(1, 10), (2, 20), (3, 30)] {

@@ -28,7 +28,8 @@ pub(super) struct Turn(Option<Pin<Box<Sleep>>>);
 
 impl Turn {
     pub(super) fn poll(&mut self, attempt: &Arc<Attempt>, budget: &Budget, context: &mut Context<'_>) -> Poll<()> {
-        while PROCESS_MEMORY.is_short() && attempt.is_open() && budget.held() > SMALL_BYTES && !take(attempt) {
+        let needs_turn = || PROCESS_MEMORY.is_short() && attempt.is_open() && budget.held() > SMALL_BYTES;
+        while needs_turn() && !take(attempt, Instant::now()) {
             ready!(self.0.get_or_insert_with(|| Box::pin(sleep(PAUSE))).as_mut().poll(context));
             self.0 = None;
         }
@@ -36,12 +37,31 @@ impl Turn {
     }
 }
 
-fn take(attempt: &Arc<Attempt>) -> bool {
+fn take(attempt: &Arc<Attempt>, now: Instant) -> bool {
     let mut holder = HOLDER.lock();
-    let running = holder.as_ref().filter(|(_, at)| at.elapsed() < IDLE_AFTER).and_then(|(other, _)| other.upgrade());
+    let running = holder.as_ref().filter(|(_, at)| now < *at + IDLE_AFTER).and_then(|(other, _)| other.upgrade());
     let is_free = running.is_none_or(|other| Arc::ptr_eq(&other, attempt) || !other.is_open());
     if is_free {
-        *holder = Some((Arc::downgrade(attempt), Instant::now()));
+        *holder = Some((Arc::downgrade(attempt), now));
     }
     is_free
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_turn_ends_with_the_first_result_with_the_query_or_with_a_long_wait() {
+        let [first, second, third] = [(); 3].map(|()| Arc::new(Attempt::default()));
+        let began = Instant::now();
+        let at = |seconds| began + Duration::from_secs(seconds);
+        assert!(take(&first, at(0)) && take(&first, at(9)));
+        assert!(!take(&second, at(18)), "the holder has run lately");
+        assert!(take(&second, at(19)) && !take(&first, at(19)));
+        second.settle();
+        assert!(take(&first, at(19)) && !take(&third, at(19)));
+        drop(first);
+        assert!(take(&third, at(19)));
+    }
 }

@@ -4,6 +4,7 @@ mod backpressure;
 mod backups;
 mod deposed;
 mod errors;
+mod moving_readers;
 mod peers;
 mod placement;
 mod refusing_sinks;

@@ -117,7 +117,8 @@ fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broke
     };
 
     let dir = tempfile::tempdir().unwrap();
-    let mut peers = peers(4, dir.path(), &["--partitions", "6"]);
+    let mut peers = peers(5, dir.path(), &["--partitions", "6"]);
+    peers[4].options.push("--no-data".to_owned());
     let addresses: Vec<String> = peers.iter().take(3).map(|peer| peer.address.clone()).collect();
     let command = |arguments: &[&str]| keystead(&Vec::from_iter(addresses.iter().map(String::as_str)), arguments);
     let show = || String::from_utf8(command(&["pipeline", "show", "totals"]).stdout).unwrap();
@@ -147,6 +148,17 @@ fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broke
         peers[3].start();
         ready(&peers[3]);
         progress();
+        // A peer without data takes over the reading. It dies, and is back when the broker stops.
+        for is_last in [false, true] {
+            peers[4].start();
+            ready(&peers[4]);
+            until("it reads", || !peers[4].ask("/metrics").unwrap().1.contains("keystead_delegated_events_total 0"));
+            progress();
+            if !is_last {
+                peers[4].kill();
+                progress();
+            }
+        }
         broker("stop");
         let said =
             std::panic::catch_unwind(|| until("the pipeline says why it waits", || show().contains("Kafka cannot")));

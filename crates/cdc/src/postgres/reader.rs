@@ -146,6 +146,8 @@ impl Reader {
                 // The old rows stay until the snapshot can begin.
                 slot::wait_for_barrier(&self.session, position.barrier)?;
                 position.tables[table].phase = Phase::Copying;
+                // A replay has only the position, which has forgotten the table's definition.
+                self.columns = columns_of(position);
                 Ok(self.event(table, Operation::Truncate, None))
             }
             (None, Some(table)) => self.copy(table),

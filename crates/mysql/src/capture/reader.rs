@@ -126,6 +126,8 @@ impl Reader {
         match (find(Phase::Truncating), find(Phase::Copying)) {
             (Some(table), _) => {
                 position.tables[table].phase = Phase::Copying;
+                // A replay has only the position, which has forgotten the table's definition.
+                self.columns = columns_of(position);
                 Ok(self.event(table, Operation::Truncate, None))
             }
             (None, Some(table)) => self.copy(table),

@@ -77,6 +77,8 @@ fn a_table_without_an_ordered_key_starts_over() {
             under_load(db, &["UPDATE t SET n = n + 1 WHERE id = $a".to_owned()], 20, || {
                 follower.until(|it| it.number > 0);
                 follower.fail_over();
+                follower.until(|it| it.truncations() == 1);
+                follower.fail_over();
                 follower.until(|it| it.number > 1_500);
             });
             follower.catch_up(db);

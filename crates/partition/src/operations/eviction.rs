@@ -138,17 +138,15 @@ impl AccessStats {
         let few = self.all.len() <= 4 * SAMPLES;
         let (draws, samples) = if few { (self.all.len(), self.all.len()) } else { (MAX_DRAWS, SAMPLES) };
         let draw = |turn: usize| if few { turn } else { (random.next_u64() % self.all.len() as u64) as usize };
-        let is_free = |one: &&Use| !spared.contains(&one.row);
-        let sample = (0..draws).map(|turn| &self.all[draw(turn)]).filter(is_free).take(samples);
-        let worst = sample.min_by_key(|one| match self.eviction {
-            Eviction::Lfu => (one.count_at(now_ms), one.number),
-            Eviction::Lru | Eviction::None => (0, one.number),
-        });
-        let any = || {
-            let (before, from) = self.all.split_at(draw(0));
-            from.iter().chain(before).find(is_free)
-        };
-        worst.or_else(any).map(|one| one.row.clone())
+        // Where the draws find too few, a walk from a random place completes the sample.
+        let (before, from) = self.all.split_at(draw(0));
+        let candidates = (0..draws).map(|turn| &self.all[draw(turn)]).chain(from).chain(before);
+        let worst =
+            candidates.filter(|one| !spared.contains(&one.row)).take(samples).min_by_key(|one| match self.eviction {
+                Eviction::Lfu => (one.count_at(now_ms), one.number),
+                Eviction::Lru | Eviction::None => (0, one.number),
+            });
+        worst.map(|one| one.row.clone())
     }
 }
 

@@ -49,7 +49,7 @@ fn a_write_that_needs_most_of_the_room_keeps_the_entries_last_used() {
     }
     for _ in 0..20 {
         let mut victims = none_spared();
-        while victims.len() < 900 {
+        while victims.len() < 970 {
             victims.insert(uses.victim(20, &victims, &rng).expect("a victim"));
         }
         assert_eq!((990..1_000).find(|number| victims.contains(&row(*number))), None);

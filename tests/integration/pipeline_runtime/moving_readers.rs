@@ -159,9 +159,9 @@ async fn a_reader_stays_open_while_its_split_waits_for_a_slow_stage() {
     });
     let opened_by = source.opened_by.clone();
     let define = move |p: &Pipeline, role| {
-        // A reader that nobody asks for is closed after 15 s.
+        // A reader that nobody asks for is closed within 20 s.
         let slow = sum(|number: &i64| {
-            block(20);
+            block(25);
             *number
         });
         p.source("script", source.on(role)).key_by(|_| 1_u64).aggregate("sum", slow);

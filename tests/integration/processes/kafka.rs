@@ -152,7 +152,9 @@ fn every_window_reaches_kafka_and_postgres_once_despite_kills_a_join_and_a_broke
         for is_last in [false, true] {
             peers[4].start();
             ready(&peers[4]);
-            until("it reads", || !peers[4].ask("/metrics").unwrap().1.contains("keystead_delegated_events_total 0"));
+            let has_events =
+                |line: &str| line.strip_prefix("keystead_delegated_events_total ").is_some_and(|n| n != "0");
+            until("it reads", || peers[4].ask("/metrics").is_ok_and(|(_, text)| text.lines().any(has_events)));
             progress();
             if !is_last {
                 peers[4].kill();

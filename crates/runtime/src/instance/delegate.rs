@@ -10,6 +10,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::NodeId;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -69,15 +70,19 @@ impl Choice {
 
     /// Makes the next choice leave a session's peer out.
     pub fn avoid(&mut self, pipeline: &Launched, session: &Session, error: &Error) {
-        if session.served_for >= PROVEN_AFTER {
-            self.pauses = AVOID;
-        }
-        let (layout, view, pause) = (&pipeline.layout, pipeline.env.cluster.view(), self.pauses.next_delay());
+        let (layout, view, pause) = (&pipeline.layout, pipeline.env.cluster.view(), self.pause_after(&session.served));
         let (source, peer) = (&layout.graph.nodes[self.node].uid, view.member(session.peer).map(|it| it.name.as_str()));
         let (name, split, error) = (&layout.name, self.split, error.brief());
         tracing::warn!(pipeline = name, source, split, peer, error, ?pause, "a peer without data cannot read a split");
         self.avoided_until.insert(session.peer, Instant::now() + pause);
         (self.chosen_at, self.stays) = (None, false);
+    }
+
+    fn pause_after(&mut self, served: &Range<Instant>) -> Duration {
+        if served.end >= served.start + PROVEN_AFTER {
+            self.pauses = AVOID;
+        }
+        self.pauses.next_delay()
     }
 }
 
@@ -89,9 +94,8 @@ pub(super) struct Session {
     /// Sent with the first request.
     opening: Option<Box<Opening>>,
     batches: u64,
-    since: Instant,
-    /// Until its last batch.
-    served_for: Duration,
+    /// From its start to its last batch.
+    served: Range<Instant>,
     /// Keeps the reader open while the split waits for its receivers.
     _keeping: AbortOnDropHandle<()>,
 }
@@ -109,7 +113,7 @@ impl Session {
             }
         }));
         let (opening, since) = (Some(Box::new(opening)), Instant::now());
-        Ok(Box::new(Session { peer, request, opening, batches: 0, since, served_for: Duration::ZERO, _keeping }))
+        Ok(Box::new(Session { peer, request, opening, batches: 0, served: since..since, _keeping }))
     }
 
     pub async fn read(&mut self, pipeline: &Launched, bounds: Bounds) -> Result<Batch> {
@@ -125,7 +129,7 @@ impl Session {
             answer = self.send(pipeline, order, READ_TIMEOUT) => answer?,
             () = gone => return Err(Error::new(Code::PeerUnreachable, "the peer is no longer heard from")),
         };
-        self.served_for = self.since.elapsed();
+        self.served.end = Instant::now();
         decode(&answer)
     }
 
@@ -136,5 +140,18 @@ impl Session {
 
     async fn send(&self, pipeline: &Launched, order: Order, timeout: Duration) -> Result<bytes::Bytes> {
         pipeline.env.cluster.call(self.peer, Call::Query, encode(&Request { order, ..self.request })?, timeout).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_while_sessions_time_out_without_an_answer() {
+        let (mut choice, began) = (Choice::new(0, 0), Instant::now() - READ_TIMEOUT);
+        let pauses = [(); 3].map(|()| choice.pause_after(&(began..began)));
+        assert!(pauses[0] < pauses[1] && pauses[1] < pauses[2], "{pauses:?}");
+        assert_eq!(choice.pause_after(&(began..began + PROVEN_AFTER)), pauses[0]);
     }
 }

@@ -1,6 +1,7 @@
 //! The captured rows end as the table's, and each change comes once.
 
 use super::*;
+use crate::change::{Capture, ChangeLog, Identity, Operation};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -138,6 +139,35 @@ fn what_postgres_does_not_log_is_read_again() {
     }
     db.run("DROP TABLE t");
     assert_says(&follower.error(), "has no table");
+}
+
+#[test]
+fn the_truncation_of_a_postgres_snapshot_that_starts_over_is_replayed_with_the_same_columns() {
+    let Some(db) = Db::new(
+        "CREATE TABLE t (id int, pad text); ALTER TABLE t REPLICA IDENTITY FULL;
+         INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, 2000) n",
+    ) else {
+        return;
+    };
+    let (schema, table) = (db.schema.clone(), "t".to_owned());
+    let captures = [Capture { schema, table, columns: None, identity: Identity::Any, signature: String::new() }];
+    let (mut checkpoint, deadline) = (None, Instant::now() + Duration::from_secs(120));
+    // Each call has a new reader, as after a failover.
+    let mut read_until = |is_wanted: fn(&Operation) -> bool| {
+        let mut reader = db.settings().open(&captures, checkpoint.as_deref()).unwrap();
+        loop {
+            assert!(Instant::now() < deadline, "timed out");
+            match reader.next(Timestamp(0)) {
+                Ok(Next::Event(change)) if is_wanted(&change.operation) => return change,
+                Ok(Next::Commit) => reader.checkpoint(checkpoint.insert(Vec::new())).unwrap(),
+                Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}"),
+                Ok(_) => {}
+            }
+        }
+    };
+    read_until(|_| true);
+    let [first, replayed] = [(); 2].map(|()| read_until(|it| *it == Operation::Truncate));
+    assert_eq!(first, replayed);
 }
 
 #[test]

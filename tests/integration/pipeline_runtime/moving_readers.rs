@@ -2,6 +2,7 @@
 
 use crate::common::{TIMEOUT, until};
 use crate::pipeline_runtime::peers::Peers;
+use crate::pipeline_runtime::time::first_window;
 use keystead::clock::timeout;
 use keystead::stream::*;
 use parking_lot::Mutex;
@@ -139,14 +140,7 @@ async fn the_wait_for_a_reader_that_fails_does_not_make_its_split_idle() {
     let mut peers = leader(define.clone()).await;
     add_guest(&mut peers, define).await;
     let running = peers.grid(0).launch("job", &()).await.expect("launches");
-    let mut busy = running.pusher("busy", "test");
-    for time in [10, 1_500] {
-        busy.send(&time).await.expect("takes");
-    }
-    busy.flush().await.expect("commits");
-    let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
-    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
-    assert_eq!((first.start, first.value), (Timestamp(0), 2));
+    assert_eq!(first_window(&running, &[10, 1_500]).await, (Timestamp(0), 2));
 }
 
 #[tokio::test]

@@ -2,9 +2,22 @@
 
 use crate::common::TIMEOUT;
 use crate::pipeline_runtime::peers::Peers;
+use keystead::client::RunningPipeline;
 use keystead::clock::timeout;
 use keystead::stream::*;
 use std::time::Duration;
+
+/// Pushes times into the source `busy`, and returns the start and the count of the first window in the sink `out`.
+pub(super) async fn first_window(running: &RunningPipeline, times: &[i64]) -> (Timestamp, u64) {
+    let mut busy = running.pusher("busy", "test");
+    for time in times {
+        busy.send(time).await.expect("takes");
+    }
+    busy.flush().await.expect("commits");
+    let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
+    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
+    (first.start, first.value)
+}
 
 #[tokio::test]
 async fn an_idle_source_stops_holding_windows_back() {
@@ -18,14 +31,7 @@ async fn an_idle_source_stops_holding_windows_back() {
     };
     let peers = Peers::start(1, |builder| builder.pipeline("both", define)).await;
     let running = peers.grid(0).launch("both", &()).await.expect("launches");
-    let mut busy = running.pusher("busy", "test");
-    for time in [10, 20, 1_500] {
-        busy.send(&time).await.expect("takes");
-    }
-    busy.flush().await.expect("commits");
-    let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
-    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
-    assert_eq!((first.start, first.value), (Timestamp(0), 2));
+    assert_eq!(first_window(&running, &[10, 20, 1_500]).await, (Timestamp(0), 2));
 }
 
 #[tokio::test]
@@ -96,12 +102,5 @@ async fn a_source_is_not_idle_while_it_waits_for_old_events() {
     };
     let peers = Peers::start(1, |builder| builder.pipeline("both", define)).await;
     let running = peers.grid(0).launch("both", &()).await.expect("launches");
-    let mut busy = running.pusher("busy", "test");
-    for time in [10, 1_500] {
-        busy.send(&time).await.expect("takes");
-    }
-    busy.flush().await.expect("commits");
-    let mut windows = running.subscribe::<Windowed<u64, u64>>("out");
-    let first = timeout(TIMEOUT, windows.next()).await.expect("fires").expect("reads").expect("a window");
-    assert_eq!((first.start, first.value), (Timestamp(0), 2));
+    assert_eq!(first_window(&running, &[10, 1_500]).await, (Timestamp(0), 2));
 }

@@ -45,6 +45,7 @@ pub mod compute;
 pub mod config;
 pub mod connectors;
 pub mod error;
+pub mod graph;
 pub mod grid;
 #[cfg(doctest)]
 mod manual;

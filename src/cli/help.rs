@@ -13,6 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             #[cfg(feature = "sql")]
             "sql",
             "pipeline",
+            "graph",
             "savepoint",
         ],
     ),

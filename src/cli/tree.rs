@@ -72,6 +72,8 @@ pub(crate) enum Command {
     /// Run, inspect, feed and read stream pipelines
     #[command(after_help = "Example:\n  keystead pipeline run word-count 'books/*.txt'")]
     Pipeline(RemoteGroup<pipeline::PipelineCommand>),
+    /// Run a graph algorithm on the edges in files, a table or a map
+    Graph(Box<Remote<pipeline::GraphArgs>>),
     /// Take, list, show and delete savepoints of pipelines
     #[command(after_help = "Example:\n  keystead savepoint create rolling-total s3://bucket/savepoints")]
     Savepoint(RemoteGroup<pipeline::SavepointCommand>),
@@ -167,6 +169,7 @@ impl Command {
             #[cfg(feature = "sql")]
             Self::Sql(given) => running(sql::sql(&given.args, &given.security, out)),
             Self::Pipeline(given) => running(pipeline::pipeline(&given.args, &given.security, out)),
+            Self::Graph(given) => running(pipeline::graph(&given.args, &given.security, out)),
             Self::Savepoint(given) => running(pipeline::savepoint(&given.args, &given.security, out)),
             Self::Task(given) => running(task::task(&given.args, &given.security, out)),
             Self::Broadcast(given) => running(compute::broadcast(&given.args, &given.security, out)),

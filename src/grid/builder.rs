@@ -13,6 +13,7 @@ use crate::node::{Node, NodeParts, NodeSettings, Ports};
 use crate::stream::engine::Factory;
 use crate::stream::{self, Kinds, Pipeline};
 use futures::future::BoxFuture;
+use keystead_graph::job;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::any::type_name;
@@ -406,7 +407,7 @@ fn pipeline_kinds(registered: Vec<(String, Factory)>) -> Result<Kinds> {
             return Err(Error::new(Code::InvalidConfig, what).remedy("rename one of the two"));
         }
     }
-    for (kind, factory) in stream::builtin::kinds() {
+    for (kind, factory) in stream::builtin::kinds().into_iter().chain([(job::KIND, stream::factory(job::define))]) {
         kinds.entry(kind.to_owned()).or_insert(factory);
     }
     Ok(kinds)

@@ -102,6 +102,15 @@ fn card_fraud() {
 }
 
 #[test]
+fn card_rings() {
+    let lines = [
+        "ring of 4 cards on 3 devices: card:anna, card:ben, card:cleo, card:dan",
+        "device:kiosk has seen 2 cards this week, which have used 2 other devices",
+    ];
+    check_all("card_rings", &lines);
+}
+
+#[test]
 fn dynamic_rules() {
     let lines = [
         r#"rule ("review", Some(500))"#,
@@ -167,6 +176,7 @@ fn no_example_is_forgotten() {
             "average_of_two.rs",
             "buffering_sink.rs",
             "card_fraud.rs",
+            "card_rings.rs",
             "dynamic_rules.rs",
             "fraud_features.rs",
             "go",

@@ -11,8 +11,7 @@ use super::rows::{GridRow, MemberRow};
 use super::view::{MetaView, Versioned, put, read};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Condition, NodeId};
-use keystead_stream::engine::Graph;
-use keystead_stream::engine::Role;
+use keystead_stream::engine::{Follow, Graph, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -106,7 +105,12 @@ impl PipelineRow {
 
     /// The maps that its sources follow.
     pub fn followed_maps(&self) -> impl Iterator<Item = &str> {
-        self.graph.nodes.iter().filter_map(|node| if let Role::Follow(it) = &node.role { Some(&*it.map) } else { None })
+        self.map_sources().filter(|source| !source.is_bounded).map(|source| &*source.map)
+    }
+
+    /// Its sources that follow a map, or read one once.
+    pub fn map_sources(&self) -> impl Iterator<Item = &Follow> {
+        self.graph.nodes.iter().filter_map(|node| if let Role::Follow(it) = &node.role { Some(it) } else { None })
     }
 
     /// The maps that its sinks write, without that of its dead letters.
@@ -261,7 +265,7 @@ pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
         let feature = if version < CONVERSIONS_VERSION {
             "pipelines"
         } else {
-            "transactions, tables of the grid, workers, secrets, peers without data, repartitioning and restoring a \
+            "transactions, tables of the grid, graphs, workers, secrets, peers without data, repartitioning and restoring a \
              changed SQL job"
         };
         let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
@@ -297,7 +301,8 @@ pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
     })?;
     let shards = Some(view.shards_at_launch()).filter(|shards| *shards != view.first_partitions());
     let row = PipelineRow { ids: first..ids.next, shards, ..row.clone() };
-    let is_newer = row.followed_maps().next().is_some() || row.shards.is_some();
+    let loops = (0..row.graph.nodes.len()).any(|node| row.graph.loops(node));
+    let is_newer = row.map_sources().next().is_some() || row.shards.is_some() || loops;
     let mut changes = activate(view, if is_newer { TABLES_VERSION } else { PIPELINES_VERSION })?;
     changes.push(crate::partitions::guard(view)?);
     changes.push(change(format!("{PREFIX}{name}"), None, Some(&row))?);

@@ -211,7 +211,7 @@ impl Runtime {
     /// Creates the maps that a pipeline writes, or checks that they take what it writes. Those that it follows must exist.
     pub(super) async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
         let layout = Layout::of_ids(row);
-        row.followed_maps().try_for_each(|map| followed_map(&self.env.cluster.view(), map).map(drop))?;
+        row.map_sources().try_for_each(|source| followed_map(&self.env.cluster.view(), &source.map).map(drop))?;
         for (node, sink) in row.graph.nodes.iter().enumerate() {
             let (Role::MapSink { key, codec, .. }, Some(name)) = (&sink.role, layout.map_name(node)) else { continue };
             let create = |view: &MetaView| new_sink_map(view, &name, (*key, *codec));
@@ -272,8 +272,7 @@ pub fn new_sink_map(
 }
 
 pub(super) fn followed_map(view: &MetaView, name: &str) -> Result<keystead_base::types::MapId> {
-    let missing =
-        || Error::new(Code::NoSuchMap, format!("there is no map {name:?} to follow")).remedy("create it first");
+    let missing = || Error::new(Code::NoSuchMap, format!("there is no map {name:?} to read")).remedy("create it first");
     view.map(name).map(|map| map.id).ok_or_else(missing)
 }
 

@@ -139,7 +139,7 @@ impl Layout {
     }
 
     pub fn follows_maps(&self) -> bool {
-        self.graph.nodes.iter().any(|node| matches!(node.role, Role::Follow(_)))
+        self.graph.nodes.iter().any(follows_map)
     }
 
     /// Whether steps begin as soon as there is input. It then comes from clients, which wait to see their writes.
@@ -200,6 +200,11 @@ impl Layout {
 
 pub(super) fn slots_of(shards: &Shards, shard: u32) -> SlotRange {
     ring::slot_range(PartitionId(shards.range_of(shard)), shards.count()).into()
+}
+
+/// Whether a node is a source that keeps a journal of a map's changes.
+pub(super) fn follows_map(node: &keystead_stream::engine::Node) -> bool {
+    matches!(&node.role, Role::Follow(follow) if !follow.is_bounded)
 }
 
 /// Whether a node is a source of SQL's constant rows, which ends at once.

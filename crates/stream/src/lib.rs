@@ -87,5 +87,7 @@ pub use state::{
 };
 pub use stream::{KeySelector, KeyedStream, Stream};
 pub use time::{DAY, HOUR, MINUTE, SECOND, Timestamp};
+#[doc(hidden)]
+pub use transform::LoopInputs;
 pub use transform::{CreateOperator, CreateSideOperator, SideStageSpec, StageSpec};
 pub use window::*;

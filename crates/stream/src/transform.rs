@@ -99,6 +99,39 @@ impl<K: Key, T: Data> KeyedStream<K, T> {
     }
 }
 
+/// The inputs of a stage that [loops](crate::engine::Graph::loops), while they are being added.
+#[doc(hidden)]
+pub struct LoopInputs {
+    pipeline: Pipeline,
+    node: usize,
+}
+
+impl Pipeline {
+    /// Adds a stage that loops. Its first port leads to its own first input. Its other senders must exist already.
+    #[doc(hidden)]
+    pub fn add_loop<Out: Data>(&self, uid: &str, spec: StageSpec<Out>) -> (LoopInputs, Stream<Out>) {
+        let (node, stream) = self.add_spec(uid, spec);
+        self.add_edge(node, node, Routing::Keyed);
+        (LoopInputs { pipeline: self.clone(), node }, stream)
+    }
+}
+
+impl LoopInputs {
+    /// Adds a stream. `encode` writes an event's key and payload.
+    pub fn add<T: Data>(
+        &self,
+        stream: &Stream<T>,
+        encode: impl Fn(&T, &mut Vec<u8>, &mut Vec<u8>) -> Result<()> + Send + Sync + 'static,
+    ) {
+        if stream.pipeline().is(&self.pipeline) {
+            stream.send_as(self.node, Routing::Keyed, encode);
+        } else {
+            let (uid, remedy) = (self.pipeline.node(self.node).uid, "define all sources on the same Pipeline");
+            self.pipeline.refuse_stage(&uid, "streams of two pipelines cannot be combined", remedy);
+        }
+    }
+}
+
 impl<T: Data> Stream<T> {
     /// Adds a stage with an [`Operator`] of your own, whose input is forwarded, spread or broadcast.
     pub fn transform<Out: Data>(&self, uid: &str, routing: Routing, spec: StageSpec<Out>) -> Stream<Out> {

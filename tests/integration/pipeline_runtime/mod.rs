@@ -4,6 +4,7 @@ mod backpressure;
 mod backups;
 mod deposed;
 mod errors;
+mod graphs;
 mod moving_readers;
 mod peers;
 mod placement;

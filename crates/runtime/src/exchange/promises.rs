@@ -13,18 +13,21 @@ pub(super) struct Promises {
     /// By shard, then by node.
     table: Vec<Vec<Promise>>,
     done: Vec<bool>,
-    /// By node: the nodes that send to it.
+    /// By node: the other nodes that send to it.
     upstream: Vec<Vec<usize>>,
     /// By source: the sources whose events meet its own in some stage, itself included.
     related: Vec<Vec<usize>>,
     /// The sources that follow maps.
     followers: Vec<usize>,
+    /// The stages that loop. Their promises count supersteps.
+    loops: Vec<usize>,
 }
 
 impl Promises {
     pub fn new(graph: &Graph, shards: u32) -> Self {
         let nodes = 0..graph.nodes.len();
-        let senders = |node| graph.inputs(node).map(|edge| graph.edges[edge].from).collect();
+        let senders =
+            |node| graph.inputs(node).map(|edge| graph.edges[edge].from).filter(|from| *from != node).collect();
         let upstream: Vec<Vec<usize>> = nodes.clone().map(senders).collect();
         let mut origins: Vec<Vec<usize>> = Vec::new();
         let mut related = vec![Vec::new(); nodes.len()];
@@ -48,6 +51,7 @@ impl Promises {
             done: vec![false; shards],
             upstream,
             related,
+            loops: nodes.clone().filter(|node| graph.loops(*node)).collect(),
             followers: nodes.filter(|node| matches!(graph.nodes[*node].role, Role::Follow(_))).collect(),
         }
     }
@@ -76,12 +80,18 @@ impl Promises {
                 }
             })
         };
+        let is_looping = |node: &usize| self.loops.contains(node) && of(&[*node]).watermark < Timestamp::MAX;
         let watermark = |(upstream, related): (&Vec<usize>, &Vec<usize>)| match of(related) {
+            _ if upstream.iter().any(is_looping) => Timestamp::MIN,
             _ if !upstream.is_empty() => of(upstream).watermark,
             all_idle if all_idle.least_active == Timestamp::MAX => all_idle.greatest,
             sources => sources.least_active,
         };
         let mut watermarks: Vec<Timestamp> = self.upstream.iter().zip(&self.related).map(watermark).collect();
+        for node in &self.loops {
+            let superstep = Timestamp(of(&[*node]).watermark.0.saturating_add(1).max(0));
+            watermarks[*node] = if watermarks[*node] == Timestamp::MAX { superstep } else { Timestamp::MIN };
+        }
         // A map has one watermark, however its changes are spread over the shards.
         for node in &self.followers {
             let own = of(&[*node]);

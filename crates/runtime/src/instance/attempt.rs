@@ -3,6 +3,7 @@
 //! The pass counts items: a record (an update pair is one), a timer, the end of the input. When it fails, that count
 //! tells the stage how many items it can process without the failure.
 
+use super::stage::STEP_BYTES;
 use crate::exchange::Received;
 use crate::pool::Heartbeat;
 use keystead_stream::engine::{Cursor, Kind, Record, Stage, StepIo, contain, event_start};
@@ -18,6 +19,10 @@ pub(super) struct Plan<'a> {
     /// Whether records carry the stage's watermark.
     pub follows_one_split: bool,
     pub has_ended: bool,
+    /// A stage that loops takes its records first, because its senders wait for that.
+    pub loops: bool,
+    /// Whether it may fire timers. Only a stage that loops steps while it may not.
+    pub fires: bool,
     /// The pass takes no further item after this many, or this much output.
     pub limit: usize,
     pub output_bytes: usize,
@@ -54,7 +59,7 @@ impl Pass {
     pub fn run(&mut self, stage: &mut Stage, io: &mut StepIo<'_>, plan: &Plan<'_>) -> Result<()> {
         contain(|| {
             stage.advance(plan.watermark);
-            self.is_complete = self.process(stage, io, plan)? && self.fire_due(stage, io, plan)?;
+            self.is_complete = self.process(stage, io, plan)? && plan.fires && self.fire_due(stage, io, plan)?;
             if self.is_complete && stage.watermark() == Timestamp::MAX && !plan.has_ended {
                 // The end gets a step of its own, so that a failure in it is not taken for an event's.
                 self.is_complete = false;
@@ -81,7 +86,7 @@ impl Pass {
                 if plan.follows_one_split {
                     stage.advance(record.watermark);
                 }
-                if !in_pair && (!self.fire_due(stage, io, plan)? || self.is_full(io, plan)) {
+                if !in_pair && (!plan.loops && !self.fire_due(stage, io, plan)? || self.is_full(io, plan)) {
                     // A mark between two source events stays valid for code that emits other records for them.
                     self.partial.iter_mut().for_each(|(_, next)| *next = event_start(record.position).max(*next));
                     return Ok(false);
@@ -142,6 +147,8 @@ impl Pass {
 
     #[inline]
     fn is_full(&self, io: &StepIo<'_>, plan: &Plan<'_>) -> bool {
-        self.items >= plan.limit || io.out.bytes() >= plan.output_bytes
+        // An undo would cost a stage that loops the superstep that it has computed.
+        let is_large = plan.loops && io.writes.as_bytes().len() >= STEP_BYTES / 2;
+        self.items >= plan.limit || io.out.bytes() >= plan.output_bytes || is_large
     }
 }

@@ -67,6 +67,9 @@ pub(super) struct RunningStage {
     pub rows: u32,
     /// Its last step left work that was due.
     pub is_behind: bool,
+    pub loops: bool,
+    /// It loops, and may emit nothing at the moment. It still takes input, or the shards would wait for each other.
+    pub only_receives: bool,
     pub habits: Habits,
     /// Kept until the current step has been applied.
     pub ahead: Option<Ahead>,
@@ -107,6 +110,8 @@ impl RunningStage {
                 watermark,
                 follows_one_split: self.layout.follows_one_split(self.node),
                 has_ended: self.progress.ended,
+                loops: self.loops,
+                fires: !self.only_receives,
                 limit,
                 output_bytes: self.output_bytes,
                 poison: poison.as_ref(),
@@ -272,6 +277,7 @@ impl RunningStage {
             _ if self.is_source() => self.out.watermark(),
             // The last timers and the end may emit with any time.
             Timestamp::MAX => self.floor,
+            Timestamp(0..) if self.loops && timer.is_none() => Timestamp::MAX.previous(),
             watermark => timer.map_or(watermark, |timer| watermark.min(timer.previous())) - self.stage.watermark_lag(),
         };
         self.floor = self.floor.max(floor);

@@ -101,6 +101,7 @@ impl<'a> Stepper<'a> {
                 if let RunningStage { reader: Some(reader), node, .. } = &mut self.stages[at] {
                     reader.hear(self.instance.pipeline.hub.watermark(*node), now);
                 }
+                self.stages[at].only_receives = self.stages[at].loops && !self.may_emit(at);
                 match self.need(at, now) {
                     Need::Step { is_urgent: at_once } => {
                         ready.push(at);
@@ -140,13 +141,23 @@ impl<'a> Stepper<'a> {
         }
     }
 
+    fn awaits_parent(&self, at: usize) -> bool {
+        self.instance.pipeline.hub.awaits_parent(self.instance.endpoint.shard, self.stages[at].node)
+    }
+
+    fn may_emit(&self, at: usize) -> bool {
+        let RunningStage { node, sender, .. } = self.stages[at];
+        let usage = self.instance.endpoint.sender(node, sender, |outgoing| outgoing.usage());
+        usage < 1.0 && !self.sink_is_full(node) && !self.awaits_parent(at)
+    }
+
     fn need(&self, at: usize, now: Instant) -> Need {
         let (stage, schedule) = (&self.stages[at], &self.schedules[at]);
         let interval = stage.layout.commit_interval();
         if let Some(retry_at) = schedule.retry_at.filter(|retry_at| *retry_at > now) {
             return Need::Wait(retry_at - now);
         }
-        if self.instance.pipeline.hub.awaits_parent(self.instance.endpoint.shard, stage.node) {
+        if !stage.loops && self.awaits_parent(at) {
             return Need::Wait(AWAIT_PARENT);
         }
         let (has_input, is_full, usage) = {
@@ -166,15 +177,21 @@ impl<'a> Stepper<'a> {
             && (stage.stage.next_timer(TimeDomain::Event).is_some_and(|time| time <= watermark)
                 || timer.is_some_and(|time| time <= self.host.now || watermark == Timestamp::MAX)
                 || watermark == Timestamp::MAX && !stage.progress.ended);
+        if stage.only_receives && !has_input && is_due {
+            return Need::Wait(AWAIT_PARENT);
+        }
         if has_input || is_due {
             let admits = stage.reader.as_ref().map_or(stage.layout.admits_events(stage.node), MapReader::is_scanning);
             let is_exhausted = !is_due && self.account.memory.is_exhausted() && admits;
             let is_held = stage.is_source() && self.instance.gate.is_held();
             // Its receivers may be parts that wait for it to get through its forwarded input.
             let is_window_full = usage >= 1.0 && !self.instance.endpoint.is_unbounded(stage.node);
-            let is_blocked = is_exhausted || is_held || is_window_full || self.sink_is_full(stage.node);
+            let is_blocked =
+                is_exhausted || is_held || !stage.loops && (is_window_full || self.sink_is_full(stage.node));
             // A push is answered only after its commit, so its client would wait out every interval.
             let is_urgent = is_full || stage.is_behind || stage.is_push() || stage.layout.is_eager();
+            // All shards wait for the slowest superstep.
+            let is_urgent = is_urgent || stage.loops && watermark >= Timestamp(0);
             let waiting = is_exhausted.then(|| "waiting: the peer's memory limit is reached".to_owned());
             if schedule.retry_at.is_none() {
                 self.instance.endpoint.set_error(stage.node, stage.sender, waiting);
@@ -438,6 +455,8 @@ async fn load_stage(
     let (input, pushes) = (inherited.map(received).collect(), Default::default());
     let (floor, limit, output_bytes) = (Timestamp::MIN, FIRST_LIMIT, instance.window() / 2);
     let mut stage = RunningStage {
+        loops: layout.graph.loops(node),
+        only_receives: false,
         layout,
         node,
         sender,

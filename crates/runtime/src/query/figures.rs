@@ -65,9 +65,11 @@ impl Figures {
         Figures { events_in, events_out, late, dead_letters, progress, metrics, watermark, ..Figures::default() }
     }
 
-    fn into_report(self, node: &Node, now_ms: u64) -> StageReport {
+    fn into_report(self, node: &Node, loops: bool, now_ms: u64) -> StageReport {
         let Figures { events_in, events_out, late, dead_letters, rate, state_bytes, progress, errors, .. } = self;
-        let watermark = self.watermark.filter(|watermark| *watermark > Timestamp::MIN);
+        // The time of a stage that loops counts supersteps.
+        let watermark =
+            self.watermark.filter(|watermark| *watermark > Timestamp::MIN && (!loops || *watermark == Timestamp::MAX));
         let lag = |watermark: Timestamp| now_ms.cast_signed().saturating_sub(watermark.0).max(0).cast_unsigned();
         let mut report = StageReport::default();
         report.uid = node.uid.clone();
@@ -105,7 +107,10 @@ impl Runtime {
         missing_partitions.sort_unstable();
         missing_partitions.dedup();
         let now_ms = self.env.clock.unix_ms();
-        let stages = totals.into_iter().zip(&row.graph.nodes).map(|(total, node)| total.into_report(node, now_ms));
+        let stages = totals
+            .into_iter()
+            .enumerate()
+            .map(|(at, total)| total.into_report(&row.graph.nodes[at], row.graph.loops(at), now_ms));
         PipelineReport::new(info, stages.collect(), missing_partitions)
     }
 }

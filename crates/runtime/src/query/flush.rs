@@ -5,7 +5,7 @@
 
 use super::{Answer, Leader, Request, unexpected};
 use crate::control::find;
-use crate::layout::is_constant;
+use crate::layout::{follows_map, is_constant};
 use crate::replace;
 use crate::runtime::Runtime;
 use futures::future::BoxFuture;
@@ -103,7 +103,7 @@ impl Runtime {
 
     /// Waits until every shard keeps a journal for a new pipeline.
     pub(crate) async fn wait_until_following(&self, row: &PipelineRow) -> Result<()> {
-        let Some(node) = row.graph.nodes.iter().position(|node| matches!(node.role, Role::Follow(_))) else {
+        let Some(node) = row.graph.nodes.iter().position(follows_map) else {
             return Ok(());
         };
         let joined = self.drain_node(row, node, Goal { output: Some(0), ..Goal::at(Timestamp::MIN) }).await;
@@ -129,12 +129,12 @@ impl Runtime {
         for (node, each) in graph.nodes.iter().enumerate() {
             let inputs: Vec<_> = graph.inputs(node).map(|edge| reached.get(&graph.edges[edge].from).copied()).collect();
             let watermark = match each.role {
-                Role::Follow(_) => match self.drain_node(row, node, Goal::at(Timestamp::MIN)).await? {
+                _ if follows_map(each) => match self.drain_node(row, node, Goal::at(Timestamp::MIN)).await? {
                     (least, most) if least < most => self.drain_node(row, node, Goal::at(most)).await?.0,
                     (least, _) => least,
                 },
                 _ if is_constant(each) => self.drain_node(row, node, Goal::at(Timestamp::MAX)).await?.0,
-                Role::Operator if inputs.iter().any(Option::is_some) => {
+                Role::Operator if inputs.iter().any(Option::is_some) && !graph.loops(node) => {
                     let input = inputs.into_iter().min().flatten().unwrap_or(Timestamp::MIN);
                     self.drain_node(row, node, Goal { clock, ..Goal::at(input) }).await?.0
                 }

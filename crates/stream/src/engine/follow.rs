@@ -22,6 +22,9 @@ pub struct Follow {
     pub idle_after_ms: Option<u64>,
     /// While no change is waiting, the watermark follows the clock at this distance.
     pub clock_lag_ms: Option<u64>,
+    /// It emits each entry once and ends, instead of following changes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_bounded: bool,
 }
 
 impl Follow {
@@ -32,7 +35,11 @@ impl Follow {
 
     /// The node's only state, in which the grid keeps what the source has emitted.
     pub fn state(&self) -> StateSpec {
-        let kind = if self.shards.is_some() { "followed-sequences/1" } else { "followed-entries/1" };
+        let kind = match self.shards {
+            _ if self.is_bounded => "scanned-slots/1",
+            Some(_) => "followed-sequences/1",
+            None => "followed-entries/1",
+        };
         StateSpec { name: "followed".to_owned(), kind: kind.to_owned(), key: Some(KeyFormat::Bytes) }
     }
 

@@ -134,7 +134,7 @@ pub struct Node {
 pub struct Edge {
     /// The index of the sending node.
     pub from: usize,
-    /// The index of the receiving node; greater than `from`, so that the graph has no cycle.
+    /// The index of the receiving node; greater than `from`, or the same for a stage that [loops](Graph::loops).
     pub to: usize,
     /// How records find their partition.
     pub routing: Routing,
@@ -170,6 +170,13 @@ impl Graph {
         (0..self.edges.len()).filter(move |edge| self.edges[*edge].from == node)
     }
 
+    /// Whether a stage sends to itself. Its event time then counts supersteps: its watermark is 0 once its other input
+    /// has ended, and `n + 1` once its timers at `n` have fired everywhere and their records have been processed. A
+    /// partition that has no timer left has ended its part. The stages behind it get no watermark until all have.
+    pub fn loops(&self, node: usize) -> bool {
+        self.edges.iter().any(|edge| edge.from == node && edge.to == node)
+    }
+
     /// The index of the node with this uid.
     pub fn find(&self, uid: &str) -> Option<usize> {
         self.nodes.iter().position(|node| node.uid == uid)
@@ -194,7 +201,7 @@ impl Graph {
         if !(1..=60_000).contains(&self.commit_interval_ms) {
             return Err(invalid("the commit interval must be between 1 ms and 60 s".to_owned()));
         }
-        if self.edges.iter().any(|edge| edge.from >= edge.to || edge.to >= self.nodes.len()) {
+        if self.edges.iter().any(|edge| edge.from > edge.to || edge.to >= self.nodes.len()) {
             return Err(invalid("an edge does not lead from an earlier node to a later one".to_owned()));
         }
         check_names("uid", self.nodes.iter().map(|node| node.uid.as_str()))?;
@@ -219,6 +226,10 @@ impl Graph {
             Role::Follow(ref follow) => (
                 inputs.is_empty() && node.states == [follow.state()],
                 "a source that follows a map has no input and one state",
+            ),
+            Role::Operator if self.loops(at) => (
+                inputs.iter().any(|edge| edge.from != at) && inputs.iter().all(|edge| edge.routing == Routing::Keyed),
+                "a stage that loops has keyed inputs, and one of them from another node",
             ),
             Role::Operator => (!inputs.is_empty(), "a stage needs an input"),
             Role::MapSink { .. } => (

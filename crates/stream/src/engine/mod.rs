@@ -26,6 +26,8 @@ mod timers;
 pub mod varint;
 
 pub use crate::error::contain;
+#[doc(hidden)]
+pub use crate::event::EventEncoder;
 pub use crate::join::untyped as join;
 pub use crate::pattern::untyped as pattern;
 pub use budget::Budget;
@@ -44,7 +46,8 @@ pub use memory::MemoryHost;
 pub use metrics::Metrics;
 pub use operator::{Operator, Publisher, Read, Reader};
 pub use ordered::{OrderedScan, OrderedState};
-pub(crate) use output::partition_of;
+#[doc(hidden)]
+pub use output::partition_of;
 pub use output::{MAX_EVENT_BYTES, MAX_KEY_BYTES, Output, Port, Section, Seen, event_end, event_start};
 pub use record::{Cursor, Kind, Record, Scope};
 #[doc(hidden)]

@@ -350,7 +350,7 @@ impl Output {
 
 /// The partition that holds a slot.
 #[inline]
-pub(crate) fn partition_of(slot: u16, partitions: u32) -> u32 {
+pub fn partition_of(slot: u16, partitions: u32) -> u32 {
     ((u32::from(slot) + 1) * partitions - 1) / u32::from(SLOTS)
 }
 

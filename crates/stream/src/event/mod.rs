@@ -16,18 +16,21 @@ use std::marker::PhantomData;
 pub(crate) use inspect::check_value;
 
 /// Encodes events of one type for [`decode_event`].
-pub(crate) struct EventEncoder<T> {
+pub struct EventEncoder<T> {
     is_positional: bool,
     event: PhantomData<fn(&T)>,
 }
 
 impl<T: Serialize + DeserializeOwned> EventEncoder<T> {
-    pub(crate) fn new() -> Self {
+    /// Finds out whether the type needs its field names.
+    #[expect(clippy::new_without_default, reason = "it is too costly to be made implicitly")]
+    pub fn new() -> Self {
         EventEncoder { is_positional: probe::is_positional::<T>(), event: PhantomData }
     }
 
+    /// Appends an event.
     #[inline]
-    pub(crate) fn encode(&self, event: &T, out: &mut Vec<u8>) -> Result<()> {
+    pub fn encode(&self, event: &T, out: &mut Vec<u8>) -> Result<()> {
         let skips_fields = check_value(event)?;
         let written = match self.is_positional && !skips_fields {
             true => rmp_serde::encode::write(out, event),

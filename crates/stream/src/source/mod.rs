@@ -77,7 +77,23 @@ impl Pipeline {
     /// Adds a source that emits a map's entries and then every later change, exactly once and in order per key. It
     /// runs in each of the map's partitions. The state of a [`WatermarkGenerator`] is not stored for it.
     pub fn changes<K: Key + Data, V: Data>(&self, uid: &str, map: &str) -> SourceStream<MapChange<K, V>> {
-        let (label, follow) = (format!("changes of map {map:?}"), Follow::of(map));
+        self.add_follower(uid, format!("changes of map {map:?}"), Follow::of(map))
+    }
+
+    /// Adds a bounded source of a map's entries. It runs in each of the map's partitions, and reads no snapshot: an
+    /// entry that exists throughout is emitted exactly once, and one that is added or removed meanwhile at most once.
+    pub fn entries<K: Key + Data, V: Data>(&self, uid: &str, map: &str) -> Stream<(K, V)> {
+        let follow = Follow { is_bounded: true, ..Follow::of(map) };
+        let changes = self.add_follower::<K, V>(uid, format!("entries of map {map:?}"), follow);
+        changes.flat_map(|change| change.new.map(|value| (change.key, value)))
+    }
+
+    fn add_follower<K: Key + Data, V: Data>(
+        &self,
+        uid: &str,
+        label: String,
+        follow: Follow,
+    ) -> SourceStream<MapChange<K, V>> {
         self.add_source(uid, label, Role::Follow(follow.clone()), move |node, _, tap, settings| {
             let clock_lag_ms = matches!(settings.timing, Timing::Ingestion).then_some(0);
             node.role = Role::Follow(Follow { idle_after_ms: settings.idle_after_ms, clock_lag_ms, ..follow.clone() });

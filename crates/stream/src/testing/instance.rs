@@ -2,7 +2,7 @@
 
 use super::Setup;
 use super::host::{Maps, TestHost};
-use crate::engine::{Cursor, Kind, MemoryHost, Output, Record, Scope, Section, Stage, StepIo, contain};
+use crate::engine::{Cursor, Kind, MemoryHost, Output, Record, Scope, Section, Stage, StepIo, TimeDomain, contain};
 use crate::error::{Error, ErrorKind, Result};
 use crate::time::Timestamp;
 use crate::transform::Create;
@@ -58,6 +58,7 @@ pub(super) struct Surroundings<'a> {
     pub(super) watermark: Timestamp,
     /// Whether the only input is one split, so that each record brings its watermark.
     pub(super) follows_split: bool,
+    pub(super) loops: bool,
 }
 
 /// How far a step got.
@@ -113,6 +114,10 @@ impl Instance {
         self.stage.watermark()
     }
 
+    pub(super) fn next_timer(&self) -> Option<Timestamp> {
+        self.stage.next_timer(TimeDomain::Event)
+    }
+
     /// The watermark of its output once it has processed everything before `input`.
     pub(super) fn output_watermark(&self, input: Timestamp) -> Timestamp {
         if input == Timestamp::MAX { input } else { input - self.stage.watermark_lag() }
@@ -131,6 +136,10 @@ impl Instance {
                 Err(_) if limit > 1 => limit = 1,
                 Err(error) if done.begun == 0 => return Err(error),
                 Err(error) => self.step(around, 1, Some(error), &mut Done::default())?,
+            }
+            // A superstep begins again after a restore, so those get rarer until it has had time to end.
+            if around.setup.restores && (!around.loops || done.timers == 0 || timers.is_power_of_two()) {
+                self.reload(self.watermark())?;
             }
         }
         Err(Error::new(ErrorKind::Fatal, format!("{MAX_TIMERS} timers have fired at once"))
@@ -164,9 +173,6 @@ impl Instance {
         self.late += late;
         self.largest_step = self.largest_step.max(writes.as_bytes().len() + self.out.bytes());
         self.sections.extend(self.out.take());
-        if around.setup.restores && done.begun > 0 {
-            self.reload(self.watermark())?;
-        }
         Ok(())
     }
 }

@@ -84,11 +84,16 @@ impl Harness {
         self.waiting = None;
         for at in 0..self.nodes.len() {
             let graph = self.dataflow.graph();
-            let senders: Vec<usize> = graph.inputs(at).map(|edge| graph.edges[edge].from).collect();
+            let senders = graph.inputs(at).map(|edge| graph.edges[edge].from);
+            let senders: Vec<usize> = senders.filter(|from| *from != at).collect();
             let Some(watermark) = senders.iter().map(|from| self.nodes[*from].watermark()).min() else {
                 self.forward(at)?;
                 continue;
             };
+            if graph.loops(at) {
+                self.run_loop(at, watermark == Timestamp::MAX)?;
+                continue;
+            }
             let is_split =
                 |from: usize| matches!(graph.nodes[from].role, Role::Source { splits: 1, .. } | Role::Push { .. });
             let follows_split = matches!(senders[..], [from] if is_split(from));
@@ -99,9 +104,23 @@ impl Harness {
         Ok(())
     }
 
+    /// Gives a stage that loops its input, and once that has ended, runs all its supersteps.
+    fn run_loop(&mut self, at: usize, has_input_ended: bool) -> Result<()> {
+        self.run_node(at, Timestamp::MIN, false)?;
+        if has_input_ended {
+            while let Some(superstep) = self.nodes[at].instances.iter().filter_map(Instance::next_timer).min() {
+                self.run_node(at, superstep, false)?;
+            }
+            self.run_node(at, Timestamp::MAX, false)?;
+            self.nodes[at].watermark = Some(Timestamp::MAX);
+        }
+        Ok(())
+    }
+
     /// Runs a node's instances, and passes on what they have committed even if one of them fails.
     pub(super) fn run_node(&mut self, at: usize, watermark: Timestamp, follows_split: bool) -> Result<()> {
-        let around = Surroundings { setup: self.setup, maps: &self.maps, now: self.now, watermark, follows_split };
+        let (setup, loops) = (self.setup, self.dataflow.graph().loops(at));
+        let around = Surroundings { setup, maps: &self.maps, now: self.now, watermark, follows_split, loops };
         let result = self.nodes[at].instances.iter_mut().try_for_each(|instance| instance.run(&around));
         self.forward(at)?;
         result.map_err(|error| match error.location() {

@@ -64,6 +64,9 @@ fn progress_line(report: &PipelineReport, elapsed: Duration) -> String {
     if let Some(source) = report.stages.first() {
         line += &format!("{} events, {:.0}/s, ", source.events_in, source.rate);
     }
+    if let Some(supersteps) = report.stages.iter().filter_map(|stage| stage.counters.get("supersteps")).next_back() {
+        line = format!("superstep {supersteps}, ");
+    }
     line += &duration(elapsed.as_millis() as u64);
     if report.info.state == PipelineState::Paused {
         line += "; paused";

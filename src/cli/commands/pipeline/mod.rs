@@ -1,9 +1,10 @@
-//! `pipeline`, `savepoint`, `backup`, `restore` and `bench --load pipeline`.
+//! `pipeline`, `graph`, `savepoint`, `backup`, `restore` and `bench --load pipeline`.
 
 mod args;
 mod backup;
 mod bench;
 mod follow;
+mod graph;
 mod push;
 mod read;
 mod run;
@@ -13,6 +14,7 @@ mod show;
 pub(crate) use args::PipelineCommand;
 pub(crate) use backup::{BackupArgs, BackupTarget, backup, restore};
 pub(crate) use bench::bench;
+pub(crate) use graph::{GraphArgs, graph};
 pub(crate) use savepoint::{SavepointCommand, savepoint};
 
 use crate::cli::render::{escape, output};

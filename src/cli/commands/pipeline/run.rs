@@ -131,12 +131,17 @@ fn file_options(args: &RunArgs, given: &Value) -> Result<Option<FileOptions>> {
     if args.options.watch {
         files.watch_ms.get_or_insert(WATCH_MS);
     }
-    for option in &args.options.file_options {
+    set_file_options(&mut files, &args.options.file_options, remedy).map(|()| Some(files))
+}
+
+/// Applies each `--option`.
+pub(super) fn set_file_options(files: &mut FileOptions, options: &[String], remedy: &str) -> Result<()> {
+    for option in options {
         let pair = option.split_once('=');
         let (name, value) = pair.ok_or_else(|| usage(format!("--option {option:?} is not NAME=VALUE"), remedy))?;
         files.set(name, value).map_err(|error| usage(error.to_string(), remedy))?;
     }
-    Ok(Some(files))
+    Ok(())
 }
 
 /// Peers have working directories of their own.

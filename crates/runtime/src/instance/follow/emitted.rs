@@ -1,4 +1,4 @@
-//! What a source has emitted of a map: each entry's last value, or each shard's last number.
+//! What a source has emitted of a map: each entry's last value, each shard's last number, or each slot's last key.
 //!
 //! It gives a change its old value. Being keyed state, it also lets a savepoint continue at any later time and on any
 //! number of shards: the scan emits the difference to the map.
@@ -12,7 +12,7 @@ use keystead_partition::redis_value::collection_summary;
 use keystead_partition::rows::{decode_number, encode_number, map_key, slot_of_row};
 use keystead_stream::engine::rows::{self, RowKey, Table, Writes};
 use keystead_stream::engine::{EntryChange, Follow, Scope, StepIo};
-use keystead_stream::{Error, ErrorKind, Result};
+use keystead_stream::{Error, ErrorKind, Result, Timestamp};
 use std::collections::BTreeMap;
 
 /// The sub-key of a shard's number.
@@ -31,20 +31,26 @@ pub(super) struct Entry {
     /// An [`EntryChange::version`]; empty for a removal.
     version: Bytes,
     pub revision: u64,
+    expires_ms: u64,
 }
 
 impl Entry {
     pub fn of(row: &[u8], value: Option<&Bytes>) -> Result<Self> {
         let damaged = || Error::new(ErrorKind::Fatal, "a map's row has no key");
         let (slot, key) = slot_of_row(row).zip(map_key(row)).ok_or_else(damaged)?;
-        let mut entry = Entry { slot: slot.0, key, version: Bytes::new(), revision: 0 };
+        let mut entry = Entry { slot: slot.0, key, version: Bytes::new(), revision: 0, expires_ms: 0 };
         if let Some(stored) = value {
-            let StoredValue { revision, value, .. } = StoredValue::decode(stored).map_err(unavailable)?;
+            let StoredValue { revision, value, expires_ms } = StoredValue::decode(stored).map_err(unavailable)?;
             let value = collection_summary(&value).map_or(value, |summary| Value::utf8(summary.to_string()));
             (entry.version, entry.revision) =
                 (EntryChange::version(map_codec(value.codec), &value.data).into(), revision);
+            entry.expires_ms = expires_ms;
         }
         Ok(entry)
+    }
+
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires_ms != 0 && self.expires_ms.cast_signed() <= now.0
     }
 }
 
@@ -52,6 +58,7 @@ impl Entry {
 pub(super) struct Emitted {
     pub id: u32,
     is_append_only: bool,
+    is_bounded: bool,
     /// An empty value deletes the row.
     changed: BTreeMap<RowKey, Bytes>,
     /// What the step has read, which bounds what it writes.
@@ -60,7 +67,13 @@ pub(super) struct Emitted {
 
 impl Emitted {
     pub fn new(id: u32, spec: &Follow) -> Self {
-        Emitted { id, is_append_only: spec.shards.is_some(), changed: BTreeMap::new(), bytes: 0 }
+        Emitted {
+            id,
+            is_append_only: spec.shards.is_some(),
+            is_bounded: spec.is_bounded,
+            changed: BTreeMap::new(),
+            bytes: 0,
+        }
     }
 
     fn get(&self, row: &RowKey, io: &StepIo<'_>) -> Result<Bytes> {
@@ -77,11 +90,24 @@ impl Emitted {
     ) -> Result<bool> {
         self.bytes += entry.key.len() + entry.version.len();
         let old = match self.is_append_only {
+            _ if self.is_bounded => self.pass(entry, io)?.then(Bytes::new),
             true => self.append(entry, origin, io)?.then(Bytes::new),
             false => self.replace(entry, origin, io)?,
         };
         payload.clear();
         Ok(old.map(|old| EntryChange::write(payload, &entry.key, &old, &entry.version)).is_some())
+    }
+
+    /// Returns whether a scan, which goes through a slot in the order of the keys, has not passed this entry before.
+    fn pass(&mut self, entry: &Entry, io: &StepIo<'_>) -> Result<bool> {
+        let row = rows::key(Table::State, self.id, Scope { slot: entry.slot, key: &[] }, &[]);
+        // The first byte tells an empty key from none.
+        let cursor = Bytes::from([&[1], &entry.key[..]].concat());
+        let is_new = self.get(&row, io)? < cursor;
+        if is_new {
+            self.changed.insert(row, cursor);
+        }
+        Ok(is_new)
     }
 
     /// Returns the old version. A put of the same value is a change too, which a scan cannot tell.

@@ -1,7 +1,7 @@
 //! The step of a source that follows a map: the entries that the shard had when it joined, and the map's journal.
 //!
 //! The scan leaves out entries with a revision after the join, because the journal has those. One commit holds the
-//! output, the scan's cursor and the position in the journal.
+//! output, the scan's cursor and the position in the journal. A bounded source has no journal, and ends with its scan.
 
 mod emitted;
 mod scan;
@@ -46,6 +46,14 @@ impl MapReader {
         let (layout, rows, shard) = (instance.layout(), &instance.endpoint.port.rows, instance.endpoint.shard);
         let Role::Follow(spec) = &layout.graph.nodes[node].role else { return Ok(None) };
         let map = crate::control::followed_map(&instance.pipeline.env.cluster.view(), &spec.map)?;
+        if spec.is_bounded {
+            let progress = instance.progress(node, shard)?;
+            let scan = if progress.ended { Scan::Done } else { Scan::decode(progress.checkpoint, spec)? };
+            scan.check_map(map, &spec.map)?;
+            let follower =
+                Follower { map, slots: rows.slots, since: u64::MAX, position: 0, pipeline: layout.name.clone() };
+            return Ok(Some(MapReader::new(spec, follower, None, scan)));
+        }
         if rows.follower(layout.id(node))?.is_none_or(|follower| follower.map != map) {
             let followers = vec![((layout.id(node), rows.slots), Following::Join(map, layout.name.clone()))];
             let mut commit = Commit { followers, ..Commit::default() };
@@ -62,7 +70,11 @@ impl MapReader {
         }
         let scan = Scan::decode(instance.progress(node, shard)?.checkpoint, spec)?;
         let backlog = Backlog::of(rows, layout, node).if_any(rows);
-        Ok(Some(MapReader { spec: spec.clone(), follower, backlog, scan, adoptable: Timestamp::MIN, heard: None }))
+        Ok(Some(MapReader::new(spec, follower, backlog, scan)))
+    }
+
+    fn new(spec: &Follow, follower: Follower, backlog: Option<Backlog>, scan: Scan) -> Self {
+        MapReader { spec: spec.clone(), follower, backlog, scan, adoptable: Timestamp::MIN, heard: None }
     }
 
     pub fn is_scanning(&self) -> bool {
@@ -76,6 +88,9 @@ impl MapReader {
 
     /// Whether a step has something to emit or to report.
     pub fn has_input(&self, host: &ShardHost) -> bool {
+        if self.spec.is_bounded {
+            return self.is_scanning();
+        }
         let has_changes = self.backlog.is_some() || self.follower.backlog(&host.rows.replica).ok() != Some(0);
         self.is_scanning() || has_changes || self.is_dropped(host)
     }
@@ -172,7 +187,13 @@ impl RunningStage {
             if !reader.holds_watermark() {
                 self.out.advance_watermark(self.progress.watermark);
             }
-            commit.followers.push(((self.layout.id(self.node), host.rows.slots), Following::Advance(pass.position)));
+            if reader.spec.is_bounded {
+                self.progress.ended = !reader.is_scanning();
+            } else {
+                commit
+                    .followers
+                    .push(((self.layout.id(self.node), host.rows.slots), Following::Advance(pass.position)));
+            }
             self.is_behind = reader.has_input(host);
             self.adapt_limit(pass.items, writes.as_bytes().len() + self.out.bytes(), began);
             let outbox = self.finish(host, writes, commit)?;
@@ -187,7 +208,8 @@ type Take<'a> = &'a mut dyn FnMut(&mut Pass, Option<Entry>, Origin) -> Result<bo
 impl Pass {
     /// The journal comes first, so that writers do not wait for the scan. Appended rows must stay in order instead.
     fn run(&mut self, reader: &MapReader, host: &ShardHost, state: u32, take: Take<'_>) -> Result<()> {
-        let waits = reader.is_scanning() && (reader.spec.shards.is_some() || planted(Bug::SkipJournal));
+        let waits = reader.spec.is_bounded
+            || reader.is_scanning() && (reader.spec.shards.is_some() || planted(Bug::SkipJournal));
         let mut has_room = true;
         if let Some(backlog) = reader.backlog.as_ref().filter(|_| !waits) {
             let mut page = backlog.first(&host.rows).map_err(unavailable)?;
@@ -213,6 +235,8 @@ impl Pass {
         }
         while has_room && self.scan != Scan::Done {
             let entry = self.scan.next(host, &reader.follower, state)?;
+            // A source that follows the map hears of an expired entry's removal.
+            let entry = entry.filter(|entry| !reader.spec.is_bounded || !entry.has_expired(host.now));
             has_room = take(self, entry, Origin::Scan)?;
         }
         Ok(())

@@ -5,7 +5,7 @@ use crate::errors::unavailable;
 use crate::host::ShardHost;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error};
-use keystead_base::types::Slot;
+use keystead_base::types::{MapId, Slot};
 use keystead_partition::journal::Follower;
 use keystead_partition::rows::{map_prefix, map_row};
 use keystead_stream::engine::Follow;
@@ -44,7 +44,11 @@ fn row_after<P: AsRef<[u8]>>(host: &ShardHost, last: &[u8], prefix: impl Fn(u16)
 impl Scan {
     pub fn decode(stored: Option<Bytes>, spec: &Follow) -> keystead_base::error::Result<Self> {
         let Some(stored) = stored else {
-            return Ok(if spec.shards.is_some() { Scan::Entries(Bytes::new()) } else { Scan::Removed(Bytes::new()) });
+            return Ok(if spec.shards.is_some() || spec.is_bounded {
+                Scan::Entries(Bytes::new())
+            } else {
+                Scan::Removed(Bytes::new())
+            });
         };
         match stored[..] {
             [VERSION, 0, ..] => Ok(Scan::Removed(stored.slice(2..))),
@@ -61,6 +65,19 @@ impl Scan {
             Scan::Done => (2, &[]),
         };
         [&[VERSION, phase], row].concat().into()
+    }
+
+    /// Refuses to continue in another map of the same name.
+    pub fn check_map(&self, map: MapId, name: &str) -> keystead_base::error::Result<()> {
+        match self {
+            Scan::Entries(last)
+                if !last.is_empty() && !last.starts_with(&map_prefix(Slot(slot_of(last)), map, &[])) =>
+            {
+                let error = Error::new(Code::NoSuchMap, format!("map {name:?} was replaced while it was being read"));
+                Err(error.remedy("cancel the pipeline and launch it again"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// In slots.

@@ -30,6 +30,12 @@ struct Windows;
 #[doc = include_str!("../docs/JOINS.md")]
 struct Joins;
 
+#[doc = include_str!("../docs/GRAPHS.md")]
+struct Graphs;
+
+#[doc = include_str!("../docs/ITERATION.md")]
+struct Iteration;
+
 #[doc = include_str!("../docs/RUNNING.md")]
 struct Running;
 

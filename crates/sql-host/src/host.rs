@@ -11,7 +11,7 @@ use keystead_base::flow::Backoff;
 use keystead_meta::catalog;
 use keystead_meta::pipelines::CONVERSIONS_VERSION;
 use keystead_node::{GridService, Node, Ports};
-use keystead_runtime::{PipelineService, PipelineState, Restore, cancel_warning};
+use keystead_runtime::{PipelineService, PipelineState, Push, Restore, cancel_warning};
 use keystead_sql::data::{Column, Row};
 use keystead_sql::session::{self, Entries, Entry, Host, Job, Lease, MapInfo, Outputs, Source, job};
 use keystead_sql_direct::store::Slots;
@@ -63,6 +63,14 @@ fn has_finished(node: &Node, name: &str) -> Result<bool> {
         (Some(error), _) => Err(error.clone()),
         (None, state) => Ok(state == PipelineState::Finished),
     }
+}
+
+/// The same for a query's pipeline, which ends with it, so that there is nothing to resume.
+fn has_query_finished(node: &Node, name: &str) -> Result<bool> {
+    has_finished(node, name).map_err(|error| match error.remedy.contains("pipeline resume") {
+        true => error.remedy("correct the query or its input"),
+        false => error,
+    })
 }
 
 /// Makes a change that needs a format version.
@@ -201,6 +209,33 @@ impl Host for PeerHost {
         self.call(|node| async move { node.pipelines.launch(name, job::KIND, arguments.clone()).await.map(drop) }).await
     }
 
+    async fn launch_graph(&self, name: &str, arguments: serde_json::Value) -> session::Result<()> {
+        let (kind, arguments) = (keystead_graph::job::KIND, &arguments);
+        self.call(|node| async move { node.pipelines.launch(name, kind, arguments.clone()).await.map(drop) }).await
+    }
+
+    async fn feed(
+        &self,
+        name: &str,
+        source: &str,
+        first: u64,
+        events: Vec<Bytes>,
+        is_last: bool,
+    ) -> session::Result<()> {
+        let push = &Push { producer: name.to_owned(), first, events, finish: is_last };
+        self.call(|node| async move {
+            loop {
+                let Err(error) = node.pipelines.push(name, source, push.clone(), ATTEMPT).await else { return Ok(()) };
+                has_query_finished(&node, name)?;
+                if error.code != Code::Overloaded {
+                    return Err(error);
+                }
+                clock::sleep(POLL_WAIT).await;
+            }
+        })
+        .await
+    }
+
     async fn restore(
         &self,
         name: &str,
@@ -249,7 +284,8 @@ impl Host for PeerHost {
     async fn finished(&self, name: &str) -> session::Result<()> {
         self.once(|node| async move {
             let mut views = node.directory.watch_view();
-            while !has_finished(&node, name)? {
+            let is_temporary = self.leases.holds(name);
+            while !if is_temporary { has_query_finished(&node, name)? } else { has_finished(&node, name)? } {
                 views.changed().await.map_err(|_| stopped())?;
             }
             Ok(())
@@ -279,11 +315,7 @@ impl Host for PeerHost {
         self.call(|node| async move {
             let page = node.pipelines.poll(name, sink, token.clone(), POLL_WAIT).await;
             if page.as_ref().map_or(true, |page| page.outputs.is_empty() && token.is_some()) {
-                // The pipeline ends with its query, so there is nothing to resume.
-                has_finished(&node, name).map_err(|error| match error.remedy.contains("pipeline resume") {
-                    true => error.remedy("correct the query or its input"),
-                    false => error,
-                })?;
+                has_query_finished(&node, name)?;
             }
             let page = page?;
             let payloads = page.outputs.into_iter().map(|output| output.json).collect();

@@ -1,4 +1,4 @@
-//! Cancels the pipelines of streaming queries whose client or serving peer has gone.
+//! Cancels the pipelines of queries whose client or serving peer has gone.
 //!
 //! Such a pipeline names its peer in its arguments. That peer cancels it as soon as it holds no lease for it, which
 //! covers a restart too. Any other peer cancels it once the owner has been unreachable for a while.
@@ -37,6 +37,10 @@ impl Leases {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn holds(&self, name: &str) -> bool {
+        self.held().contains(name)
+    }
+
     pub(super) fn hold(self: &Arc<Self>, name: &str) -> Held {
         self.held().insert(name.to_owned());
         Held(self.clone(), name.to_owned())
@@ -48,7 +52,8 @@ impl Leases {
         let mut absent_since = BTreeMap::<NodeId, Instant>::new();
         loop {
             let view = views.borrow_and_update().clone();
-            let jobs = view.extensions.pipelines.all().map(|each| &each.row).filter(|row| row.kind == job::KIND);
+            let jobs = view.extensions.pipelines.all().map(|each| &each.row);
+            let jobs = jobs.filter(|row| [job::KIND, keystead_graph::job::KIND].contains(&row.kind.as_str()));
             let owned: Vec<(&str, NodeId)> =
                 jobs.filter_map(|row| Some((row.name.as_str(), job::owner(&row.arguments)?.parse().ok()?))).collect();
             absent_since.retain(|absent, _| {
@@ -56,7 +61,7 @@ impl Leases {
             });
             for (name, owner) in &owned {
                 let is_orphan = match *owner == node.id() {
-                    true => !self.held().contains(*name),
+                    true => !self.holds(name),
                     false if node.directory.is_alive(*owner) => false,
                     false => Instant::now() >= *absent_since.entry(*owner).or_insert_with(Instant::now) + OWNER_GRACE,
                 };

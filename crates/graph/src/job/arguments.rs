@@ -140,7 +140,8 @@ impl Arguments {
         [self.options.source.as_deref().unwrap_or("source"), self.options.target.as_deref().unwrap_or("target")]
     }
 
-    pub(super) fn check(&self) -> Result<()> {
+    /// Refuses options that do not fit the algorithm or each other.
+    pub fn check(&self) -> Result<()> {
         use Algorithm::{ConnectedComponents, LabelPropagation, Pagerank, ShortestPaths};
         let (options, algorithm) = (&self.options, self.algorithm);
         let specific: [(&str, bool, &[Algorithm]); 6] = [

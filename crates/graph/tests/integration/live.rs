@@ -121,7 +121,7 @@ fn a_window_needs_event_time_and_whole_steps() {
     for live in [
         LiveGraph::over(3 * SECOND, 2 * SECOND),
         LiveGraph::over(HOUR, SECOND),
-        LiveGraph::over(HOUR, 0 * SECOND),
+        LiveGraph::over(HOUR, std::time::Duration::ZERO),
         window().exact_up_to(0),
     ] {
         assert!(refusal(live).contains("out of range"));

@@ -3,6 +3,8 @@
 #[doc(hidden)]
 pub mod finish;
 #[doc(hidden)]
+pub mod piped;
+#[doc(hidden)]
 pub mod shape;
 #[doc(hidden)]
 pub mod step;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 pub(super) fn spec(scan: &Scan) -> Result<Follow> {
     let mut follow = managed::follow(&scan.table, MapFormat::new(&scan.table)?.map())?;
     follow.clock_lag_ms = match &scan.watermark {
+        _ if follow.is_bounded => None,
         Some((time, _)) if scan.projection.get(*time).is_some_and(|time| time.is_clock()) => Some(0),
         Some(_) => follow.clock_lag_ms,
         None => None,

@@ -3,6 +3,7 @@
 use super::capture::{self, Database, Lane};
 use super::collect::RESULT;
 use super::contenders::Contenders;
+use super::feed;
 use super::follow;
 use super::keys;
 use super::source::{self, Program, Timing};
@@ -214,6 +215,12 @@ impl Builder<'_> {
                     from_stage[index] = false;
                     self.add_follower(scan)?
                 }
+                (Op::Scan(scan), _) if scan.table.connector() == tables::feed::CONNECTOR => {
+                    from_stage[index] = false;
+                    let role = Role::Push { idle_after_ms: None, ingestion_time: false };
+                    let at = self.add(tables::feed::SOURCE.to_owned(), "rows of a query", role, Code::BuiltIn);
+                    Place::Source { at, table: None, stage: None }
+                }
                 (Op::Scan(scan), _) if changelog::is_direct(&scan.table) => {
                     self.add_capture(index, scan)?;
                     continue;
@@ -378,7 +385,10 @@ impl Builder<'_> {
                             self.program(scan, &node.columns, steps)?,
                             volatile::is_in_steps(self.plan),
                         ),
-                        (Op::Scan(scan), None) => follow::code(scan, self.program(scan, &node.columns, steps)?)?,
+                        (Op::Scan(scan), None) if managed::is_map(&scan.table) => {
+                            follow::code(scan, self.program(scan, &node.columns, steps)?)?
+                        }
+                        (Op::Scan(scan), None) => feed::code(scan, self.program(scan, &node.columns, steps)?),
                         (Op::Values(rows), _) => {
                             let rows = rows.iter().map(|row| self.projection(row, &[], &node.columns));
                             source::values(rows.collect::<Result<_>>()?, steps)

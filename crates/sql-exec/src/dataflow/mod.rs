@@ -8,6 +8,7 @@ mod bench;
 mod capture;
 mod collect;
 mod contenders;
+mod feed;
 mod follow;
 mod graph;
 mod keys;

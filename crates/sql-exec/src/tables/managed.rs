@@ -82,9 +82,16 @@ fn millis(table: &Table, name: &str) -> Result<Option<u64>> {
     Ok(table.duration(name)?.map(|duration| duration.as_millis() as u64))
 }
 
+/// The option by which a plan reads a map once. No statement can set it.
+pub(crate) const ONCE: &str = "scan.once";
+
 /// How a scan follows a table's map.
 pub(crate) fn follow(table: &Table, map: &str) -> Result<Follow> {
     let mut follow = Follow::of(map);
+    if table.option(ONCE).is_some() {
+        follow.is_bounded = true;
+        return Ok(follow);
+    }
     follow.shards = shards(table)?;
     follow.idle_after_ms = millis(table, IDLE_TIMEOUT)?.filter(|ms| *ms > 0);
     follow.clock_lag_ms = millis(table, CLOCK_LAG)?;

@@ -25,6 +25,8 @@ pub mod writers;
 
 pub(crate) use connectors::cdc;
 #[doc(hidden)]
+pub use connectors::feed;
+#[doc(hidden)]
 pub use connectors::filesystem::{commits_by_watermark, rolls_files};
 pub use connectors::keystead::MapFormat;
 #[cfg(any(test, feature = "test-util"))]

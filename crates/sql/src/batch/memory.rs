@@ -1,82 +1,14 @@
-//! The memory and the spill files that a peer's batch queries share.
+//! Sets up a session whose sorts, joins and aggregates spill.
 
-use super::ordering::HideOrders;
 use crate::budget::metered_rules;
 use crate::functions::{Interruptible, default_session};
-use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
-use datafusion::execution::disk_manager::DiskManagerBuilder;
-use datafusion::execution::memory_pool::{
-    FairSpillPool, GreedyMemoryPool, MemoryConsumer, MemoryPool, MemoryReservation,
-};
-use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::optimizer::Optimizer;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::prelude::SessionConfig;
-use std::fmt;
+use keystead_sql_batch::corrections::ordering::HideOrders;
 use std::sync::Arc;
-
-const MAX_SPILL_BYTES: u64 = 16 << 30;
-/// Without a limit, one merge of spill files takes all the memory that is free.
-const MERGED_FILES: usize = 8;
-
-/// Keeps operators that can spill apart from those that cannot. In one pool, sorts fill the memory that their own
-/// merges need in order to spill.
-#[derive(Debug)]
-struct Pools {
-    spilling: FairSpillPool,
-    others: GreedyMemoryPool,
-}
-
-impl Pools {
-    fn of(&self, consumer: &MemoryConsumer) -> &dyn MemoryPool {
-        if consumer.can_spill() { &self.spilling } else { &self.others }
-    }
-}
-
-impl fmt::Display for Pools {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} and {}", self.spilling, self.others)
-    }
-}
-
-impl MemoryPool for Pools {
-    fn name(&self) -> &str {
-        "queries"
-    }
-
-    fn register(&self, consumer: &MemoryConsumer) {
-        self.of(consumer).register(consumer);
-    }
-
-    fn unregister(&self, consumer: &MemoryConsumer) {
-        self.of(consumer).unregister(consumer);
-    }
-
-    fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.of(reservation.consumer()).grow(reservation, additional);
-    }
-
-    fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        self.of(reservation.consumer()).shrink(reservation, shrink);
-    }
-
-    fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
-        self.of(reservation.consumer()).try_grow(reservation, additional)
-    }
-
-    fn reserved(&self) -> usize {
-        self.spilling.reserved() + self.others.reserved()
-    }
-}
-
-pub(crate) fn resources(bytes: usize) -> Result<Arc<RuntimeEnv>> {
-    let spilling = bytes / 8 * 3;
-    let pools = Pools { spilling: FairSpillPool::new(spilling), others: GreedyMemoryPool::new(bytes - spilling) };
-    let disk = DiskManagerBuilder::default().with_max_temp_directory_size(MAX_SPILL_BYTES);
-    let builder = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(pools)).with_disk_manager_builder(disk);
-    builder.with_max_spill_merge_fan_in(MERGED_FILES).build_arc()
-}
 
 /// A session that works within `resources` of this many bytes.
 pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: SessionConfig) -> SessionStateBuilder {
@@ -104,6 +36,7 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::batch::resources;
     use datafusion::physical_plan::{ExecutionPlan, collect};
     use datafusion::prelude::SessionContext;
 

@@ -6,15 +6,13 @@
 pub(crate) mod infer;
 mod memory;
 mod names;
-mod ordering;
 mod partial;
-pub(crate) mod shadowing;
 mod table;
 mod top;
 
 pub(crate) use infer::KEY_COLUMN;
+pub(crate) use keystead_sql_batch::corrections::pools::resources;
 pub use keystead_sql_exec::batch::Step;
-pub(crate) use memory::resources;
 pub(crate) use names::columns_of;
 
 use crate::budget::{self, Budget};
@@ -31,10 +29,12 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::error::DataFusionError;
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionConfig;
 use futures::{StreamExt, TryStreamExt};
+use keystead_sql_batch::corrections::shadowing;
+use keystead_sql_batch::{RunGraph, Stages};
 use keystead_sql_exec::budget::{fits, fits_one_value, size};
 use keystead_sql_exec::data::instants;
 use keystead_stream::{ErrorKind, Timestamp};
@@ -55,6 +55,10 @@ pub(crate) struct Batch {
     tables: Tables,
     /// The types of the columns that the result is written to. Other results have local times in place of instants.
     pub(crate) targets: Vec<DataType>,
+    /// The query's plan, if the caller has made it.
+    pub(crate) resolved: Option<LogicalPlan>,
+    /// See [`Stages`].
+    pub(crate) stages: Option<((u32, &'static str), RunGraph)>,
 }
 
 /// A DataFusion session that shares the peer's memory for queries.
@@ -63,15 +67,15 @@ pub(crate) fn state_builder(shared: &Shared, config: SessionConfig) -> Result<Se
 }
 
 impl Batch {
-    /// Finds the tables that a query reads.
-    pub(crate) async fn prepare(shared: &Shared, query: &Query, objects: &Objects) -> Result<Batch> {
+    /// Finds the tables that a query reads, beside those that are given.
+    pub(crate) async fn prepare(shared: &Shared, query: &Query, objects: &Objects, given: Tables) -> Result<Batch> {
         let functions = objects.functions.at(Timestamp(shared.host.now_ms().cast_signed()));
         let mut catalog = objects.catalog.clone();
-        let tables = names::resolve(shared, &functions, query, &mut catalog, objects).await?;
+        let tables = names::resolve(shared, &functions, query, &mut catalog, objects, given).await?;
         let mut state =
             planner::rules::install(install(&functions, state_builder(shared, SessionConfig::new())?)).build();
         state.mark_start_execution();
-        Ok(Batch { state, functions, catalog, tables, targets: Vec::new() })
+        Ok(Batch { state, functions, catalog, tables, targets: Vec::new(), resolved: None, stages: None })
     }
 
     /// For a query that reads no table.
@@ -85,6 +89,8 @@ impl Batch {
             catalog: Catalog::default(),
             tables: Tables::new(),
             targets: Vec::new(),
+            resolved: None,
+            stages: None,
         }
     }
 
@@ -93,12 +99,30 @@ impl Batch {
         Ok(planner::define_with(create, &self.catalog, &self.functions, &self.state, &self.tables)?)
     }
 
+    pub(crate) fn resolve(&self, query: &Query, parameters: &[Parameter]) -> Result<LogicalPlan> {
+        let resolve = || planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters));
+        Ok(self.resolved.clone().map_or_else(resolve, Ok)?)
+    }
+
+    /// The optimised plan, whose result has instants.
+    pub(crate) fn optimized(&self, query: &Query, parameters: &[Parameter]) -> Result<LogicalPlan> {
+        let (logical, state) = (self.resolve(query, parameters)?, &self.state);
+        let optimize =
+            &|plan| top::push_down(partial::push_down(analyze_and_optimize(state, shadowing::separate(plan)?)?)?);
+        let stages =
+            self.stages.as_ref().map(|(rounds, run_graph)| Stages { state, optimize, max_rounds: *rounds, run_graph });
+        let prepare = |plan: LogicalPlan| stages.iter().try_fold(plan, |plan, stages| stages.prepare(plan));
+        Ok(Budget::current().plan(|| optimize(prepare(logical)?))??)
+    }
+
+    /// Starts what [`Batch::optimized`] has given.
+    pub(crate) async fn batches(self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
+        Ok(budget::execute(plan, self.state).await?)
+    }
+
     /// The result's columns and the optimised plan.
     fn plan(&self, query: &Query, parameters: &[Parameter]) -> Result<(Vec<Column>, LogicalPlan)> {
-        let logical = planner::logical(query, &self.catalog, &self.state, &self.tables, Some(parameters))?;
-        let mut plan = Budget::current().plan(|| {
-            top::push_down(partial::push_down(analyze_and_optimize(&self.state, shadowing::separate(logical)?)?)?)
-        })??;
+        let mut plan = self.optimized(query, parameters)?;
         if self.functions.zone().is_some() {
             let target = |at: usize| self.targets.get(at).filter(|ty| instants::has_any(ty));
             plan = zoned::map_columns(plan, |at, value, ty| zoned::convert(value, ty, target(at), &self.functions))?;
@@ -129,10 +153,10 @@ impl Batch {
         let (_, plan) = self.plan(query, parameters)?;
         let mut lines = vec![plan.display_indent().to_string()];
         plan.apply_with_subqueries(|node| {
-            if let LogicalPlan::TableScan(scan) = node
-                && let Some(table) = table::GridTable::of(scan)
-            {
-                lines.push(format!("{}: {}", scan.table_name, table.access(&scan.filters, scan.fetch)?));
+            if let LogicalPlan::TableScan(scan) = node {
+                let access = table::GridTable::of(scan).map(|it| it.access(&scan.filters, scan.fetch)).transpose()?;
+                let access = access.or_else(|| keystead_sql_batch::description(scan));
+                lines.extend(access.map(|access| format!("{}: {access}", scan.table_name)));
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
@@ -173,7 +197,7 @@ fn rows(page: &RecordBatch) -> Result<Vec<Row>> {
 }
 
 /// An error of a running query is about its data, whatever DataFusion calls it.
-fn at_run_time(error: DataFusionError) -> Error {
+pub(crate) fn at_run_time(error: DataFusionError) -> Error {
     match Error::from(error) {
         error if error.kind == ErrorKind::Invalid && error.code.is_none() => Error { kind: ErrorKind::Failed, ..error },
         error => error,

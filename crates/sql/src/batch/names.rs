@@ -36,10 +36,12 @@ pub(super) async fn resolve(
     query: &Query,
     catalog: &mut Catalog,
     objects: &Objects,
+    mut tables: Tables,
 ) -> Result<Tables> {
-    let names = planner::tables_read(query, catalog)?;
+    let mut names = planner::tables_read(query, catalog)?;
+    names.retain(|name| !tables.contains_key(name));
     let maps = if names.is_empty() { Vec::new() } else { shared.host.maps().await? };
-    let (mut tables, mut is_complete) = (Tables::new(), true);
+    let mut is_complete = true;
     let declared = |name: &str| -> Result<Option<Arc<dyn TableProvider>>> {
         let Some(target) = objects.target(name)? else { return Ok(None) };
         let map = target.map().to_owned();

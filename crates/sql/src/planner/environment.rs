@@ -107,6 +107,21 @@ impl Environment {
     }
 }
 
+impl keystead_sql_batch::Typing for Environment {
+    fn analyze(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let plan = super::subqueries::standardize(plan, self).map_err(explain_error)?;
+        Environment::analyze(self, super::workers::lateral::unnest_all(plan, &self.functions)?)
+    }
+
+    fn constant(&self, expr: df::Expr) -> Result<Option<super::Parameter>> {
+        Ok(if let Expr::Literal(value, ty) = self.expression(expr, &DFSchema::empty())? {
+            Some((value, ty))
+        } else {
+            None
+        })
+    }
+}
+
 /// An input that has only a schema.
 pub(super) fn placeholder(schema: &DFSchema) -> Arc<LogicalPlan> {
     Arc::new(LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: true, schema: Arc::new(schema.clone()) }))

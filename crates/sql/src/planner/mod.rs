@@ -22,6 +22,7 @@ mod normalize;
 mod optimize;
 mod passes;
 mod pattern;
+pub(crate) mod piped;
 mod relations;
 mod resolve;
 mod rows;
@@ -189,8 +190,10 @@ pub fn define_with(
     tables: &Tables,
 ) -> Result<Entry> {
     let Definition::View { query, .. } = &create.definition else { return define(create, catalog, functions) };
-    let read = tables_read(query, catalog)?;
-    if read.is_empty() || read.iter().any(|name| !tables.contains_key(name) && catalog.resolve(name).is_some()) {
+    let Reads { tables: read, has_stage, .. } = reads(query, catalog)?;
+    if read.is_empty() && !has_stage
+        || read.iter().any(|name| !tables.contains_key(name) && catalog.resolve(name).is_some())
+    {
         return define(create, catalog, functions);
     }
     let in_batch =
@@ -212,32 +215,39 @@ pub fn logical(
 
 /// The names that a query reads, with those of plain views replaced by what they read.
 pub fn tables_read(query: &Query, catalog: &Catalog) -> Result<Vec<Vec<String>>> {
-    reads(query, catalog).map(|(tables, _)| tables)
+    reads(query, catalog).map(|reads| reads.tables)
 }
 
-/// [`tables_read`], and whether the query or one of those views calls a process function.
-pub(crate) fn reads(query: &Query, catalog: &Catalog) -> Result<(Vec<Vec<String>>, bool)> {
+/// What a query and its plain views read.
+#[derive(Default)]
+pub(crate) struct Reads {
+    pub(crate) tables: Vec<Vec<String>>,
+    pub(crate) has_process: bool,
+    /// See [`Query::has_stage`].
+    pub(crate) has_stage: bool,
+}
+
+pub(crate) fn reads(query: &Query, catalog: &Catalog) -> Result<Reads> {
     on_large_stack(|| {
-        let (mut read, mut seen) = (Vec::new(), BTreeSet::new());
-        let (mut level, mut has_process) = (query.tables(), query.passes_table());
+        let (mut reads, mut seen, mut level) = (Reads::default(), BTreeSet::new(), vec![query.clone()]);
         for _ in 0..=MAX_VIEW_DEPTH {
-            for name in std::mem::take(&mut level).into_iter().filter(|name| seen.insert(name.clone())) {
-                match catalog.resolve(&name) {
-                    Some(Entry::View(view)) => {
-                        let query = Query::parse(&view.query)?;
-                        has_process |= query.passes_table();
-                        level.extend(query.tables());
+            for query in std::mem::take(&mut level) {
+                reads.has_process |= query.passes_table();
+                reads.has_stage |= query.has_stage();
+                for name in query.tables().into_iter().filter(|name| seen.insert(name.clone())) {
+                    match catalog.resolve(&name) {
+                        Some(Entry::View(view)) => level.push(Query::parse(&view.query)?),
+                        _ => reads.tables.push(name),
                     }
-                    _ => read.push(name),
                 }
             }
         }
-        Ok((read, has_process))
+        Ok(reads)
     })
 }
 
 /// Whether a query reads a connector's table or a process function, directly or through views.
 pub fn is_streaming(query: &Query, catalog: &Catalog) -> bool {
-    let (read, has_process) = reads(query, catalog).unwrap_or_default();
-    has_process || read.iter().any(|name| matches!(catalog.resolve(name), Some(Entry::Table(_))))
+    let Reads { tables, has_process, .. } = reads(query, catalog).unwrap_or_default();
+    has_process || tables.iter().any(|name| matches!(catalog.resolve(name), Some(Entry::Table(_))))
 }

@@ -126,6 +126,10 @@ impl<'a> Resolver<'a> {
         })?;
         size.check().map_err(|error| query.locate(error))?;
         let mut relations: Vec<Arc<dyn RelationPlanner>> = Vec::new();
+        if query.has_stage() {
+            let (typing, is_streaming) = (self.environment.clone(), self.environment.is_streaming);
+            relations.push(Arc::new(keystead_sql_batch::Planner { typing, is_streaming }));
+        }
         if self.environment.is_streaming {
             relations
                 .push(Arc::new(FlinkRelations { environment: Arc::clone(self.environment), query: query.clone() }));
@@ -190,8 +194,9 @@ impl<'a> Resolver<'a> {
             _ => None,
         };
         let current = |option: &str| declared(option).or((option == "map").then_some(&key));
+        let is_map = declared("connector").is_none_or(|connector| connector == crate::batch::MAP_CONNECTOR);
         let changes = |(option, value): &&(String, String)| {
-            MAP_OPTIONS.contains(&option.as_str()) && current(option) != Some(value)
+            (!is_map || MAP_OPTIONS.contains(&option.as_str())) && current(option) != Some(value)
         };
         query.options(table).iter().find(changes).map_or(ControlFlow::Continue(()), |(option, _)| {
             let cause = format!("a query over the grid cannot change the option '{option}' with a hint");

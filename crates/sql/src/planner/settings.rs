@@ -92,7 +92,7 @@ impl Settings {
         Zone::named(self.written.get(TIME_ZONE)?).filter(|zone| *zone != Zone::UTC)
     }
 
-    /// Whether an `INSERT` reads the grid once.
+    /// Whether statements read their input once, and give only final rows.
     pub(crate) fn is_batch(&self) -> bool {
         self.written.get(MODE).is_some_and(|mode| mode == "batch")
     }

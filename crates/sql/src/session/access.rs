@@ -10,7 +10,7 @@ use crate::syntax::{Query, on_large_stack};
 use crate::tables::{MapFormat, Table, secrets};
 
 /// Connectors that reach nothing. Every other one, except that of maps, is external.
-const INERT_CONNECTORS: [&str; 2] = ["blackhole", "datagen"];
+const INERT_CONNECTORS: [&str; 3] = ["blackhole", "datagen", keystead_sql_exec::tables::feed::CONNECTOR];
 /// A session's settings add these options to a table. They do not change what it reaches.
 const WATERMARK_OPTIONS: &str = "scan.watermark.";
 

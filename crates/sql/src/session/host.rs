@@ -108,7 +108,19 @@ pub trait Host: Send + Sync + 'static {
     /// Launches a pipeline of the kind `sql`, with empty state.
     async fn launch(&self, name: &str, arguments: serde_json::Value) -> Result<()>;
 
-    /// Launches one from a savepoint. With `is_lenient` the savepoint may hold state that the pipeline does not have.
+    /// Launches a pipeline that runs a graph algorithm.
+    #[doc(hidden)]
+    async fn launch_graph(&self, _name: &str, _arguments: serde_json::Value) -> Result<()> {
+        Err(super::Error::invalid("this host runs no graph algorithms", ""))
+    }
+
+    /// Pushes events, numbered from `first`, to a source. Waits while the pipeline is behind, and fails with its error.
+    #[doc(hidden)]
+    async fn feed(&self, _name: &str, _source: &str, _first: u64, _events: Vec<Bytes>, _is_last: bool) -> Result<()> {
+        Err(super::Error::invalid("this host cannot push rows to a pipeline", ""))
+    }
+
+    /// Launches a pipeline of the kind `sql` from a savepoint. With `is_lenient` the savepoint may hold state that the pipeline does not have.
     async fn restore(&self, name: &str, arguments: serde_json::Value, savepoint: &str, is_lenient: bool) -> Result<()>;
 
     /// The metadata of a savepoint. Without it, `EXPLAIN` lists no state and a new materialized view is not filled.

@@ -11,8 +11,7 @@ use crate::plan::{Op, Plan};
 use crate::planner::Parameter;
 use crate::syntax::Statement;
 use crate::tables;
-use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use keystead_sql_exec::evolution::Output;
 use keystead_stream::ErrorKind;
 
@@ -63,15 +62,17 @@ pub(super) fn result_of(plan: &Plan) -> Result<Rows> {
 }
 
 impl Session {
-    /// Checks that the plan's files, topics and databases can be reached.
+    /// Checks that a streaming statement may run.
     pub(super) async fn probed(&self, plan: Permitted) -> Result<Permitted> {
         if self.state.planning()?.is_batch() && !is_constant(&plan) {
-            let cause = "in batch mode, statements read and write only tables of the grid, and start no job";
-            return Err(Error::invalid(
-                cause,
-                "RESET 'execution.runtime-mode'; --final gives the result of a bounded input",
-            ));
+            let cause = "in batch mode, no statement leaves a job running or follows a table";
+            return Err(Error::invalid(cause, "RESET 'execution.runtime-mode', or use CREATE TABLE AS"));
         }
+        self.reachable(plan).await
+    }
+
+    /// Checks that the plan's files, topics and databases can be reached.
+    pub(super) async fn reachable(&self, plan: Permitted) -> Result<Permitted> {
         self.prepare_streams(&plan).await?;
         self.blocking(move |resolver| tables::probe_with(&plan, resolver).map(|()| plan)).await
     }
@@ -115,6 +116,8 @@ impl Session {
         let objects = self.objects().await?;
         if let Some(outcome) = self.insert_directly(statement, &objects, parameters).await? {
             return Ok(outcome);
+        } else if let Some(inserts) = self.batch_inserts(statement, &objects, parameters)? {
+            return Box::pin(self.insert_once(inserts, &objects, parameters)).await;
         }
         let (plan, savepoint) =
             self.plan_inserts(statement, &self.with_streams(statement, objects).await?, parameters).await?;
@@ -156,18 +159,19 @@ impl Session {
 
     /// Runs a query as a pipeline that lives as long as its result.
     pub(super) async fn stream(&self, plan: Permitted) -> Result<Rows> {
-        let plan = self.probed(plan).await?;
-        let rows = result_of(&plan)?;
-        let reader = (self.shared.host.launch_temporary(&plan).await?, rows.columns.clone());
-        let limit = row_limit(&plan).unwrap_or(usize::MAX);
-        let pages = futures::stream::try_unfold(Some((reader, None::<Bytes>, limit)), |reading| async move {
-            let Some((reader, token, left)) = reading else { return Ok(None) };
-            let (pipeline, columns) = &reader;
-            let page = pipeline.next(token).await?;
-            let changes = page.payloads.iter().map(|payload| decode_change(payload, columns));
-            let changes = changes.collect::<Result<Vec<_>, _>>()?;
+        self.changes_of(&self.probed(plan).await?).await
+    }
+
+    pub(super) async fn changes_of(&self, plan: &Permitted) -> Result<Rows> {
+        let rows = result_of(plan)?;
+        let reader = (self.shared.host.launch_temporary(plan).await?.pages(), rows.columns.clone());
+        let limit = row_limit(plan).unwrap_or(usize::MAX);
+        let pages = futures::stream::try_unfold(Some((reader, limit)), |reading| async move {
+            let Some(((mut pages, columns), left)) = reading else { return Ok(None) };
+            let Some(page) = pages.try_next().await? else { return Ok(None) };
+            let changes = page.iter().map(|payload| decode_change(payload, &columns)).collect::<Result<Vec<_>, _>>()?;
             let left = left.saturating_sub(changes.len());
-            Result::<_>::Ok(Some((changes, (!page.is_last && left > 0).then_some((reader, Some(page.token), left)))))
+            Result::<_>::Ok(Some((changes, (left > 0).then_some(((pages, columns), left)))))
         });
         Ok(Rows { changes: pages.boxed(), ..rows })
     }

@@ -2,6 +2,7 @@
 //! [`Caller`].
 
 mod access;
+mod batch_mode;
 mod blocks;
 mod catalog;
 mod engine;

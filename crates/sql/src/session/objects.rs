@@ -312,7 +312,7 @@ impl Session {
     pub(super) async fn define(&self, create: &Create, objects: &Objects) -> Result<Entry> {
         Ok(match &create.definition {
             Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
-                self.batch(query, objects).await?.define(create)?
+                self.batch_over_tables(query, objects).await?.define(create)?
             }
             _ => planner::define(create, &objects.catalog, &objects.functions)?,
         })

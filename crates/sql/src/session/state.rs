@@ -15,11 +15,15 @@ const MAX_BYTES: usize = 256 << 10;
 pub(super) const WAIT: &str = "table.dml-sync";
 /// Whether streaming statements also follow the materialized views of external tables, instead of computing them again.
 pub(super) const FOLLOW_VIEWS: &str = "table.exec.follow-views";
+/// The most rounds of a recursive query, and its default.
+pub(super) const MAX_RECURSION: &str = "table.exec.max-recursion";
+const ROUNDS: &str = "10000";
 /// Where savepoints are written.
 pub(super) const SAVEPOINT_DIRECTORY: &str = "execution.checkpointing.savepoint-dir";
 
 /// The settings that are not the planner's, each with the name it had in earlier versions of Flink and its default.
-const OWN: [(&str, &str, &str); 6] = [
+const OWN: [(&str, &str, &str); 7] = [
+    (MAX_RECURSION, MAX_RECURSION, ROUNDS),
     (FOLLOW_VIEWS, FOLLOW_VIEWS, "false"),
     (IGNORE_FILTERS, IGNORE_FILTERS, "false"),
     (IGNORE_UNCLAIMED, "execution.savepoint.ignore-unclaimed-state", "false"),
@@ -98,6 +102,9 @@ impl State {
             Some(IGNORE_UNCLAIMED | IGNORE_FILTERS | FOLLOW_VIEWS) if !["true", "false"].contains(&value) => {
                 return Err(Error::invalid(format!("{value:?} is not a value of {key}"), "use true or false"));
             }
+            Some(MAX_RECURSION) if value.parse::<u32>().is_err() => {
+                return Err(Error::invalid(format!("{value:?} is not a value of {key}"), "use a number of rounds"));
+            }
             Some(_) => {}
             None => self.planning()?.set(key, value)?,
         }
@@ -111,6 +118,10 @@ impl State {
     /// One of the settings that are not the planner's.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.settings.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn max_rounds(&self) -> u32 {
+        self.get(MAX_RECURSION).unwrap_or(ROUNDS).parse().unwrap_or(0)
     }
 
     pub(super) fn planning(&self) -> Result<Settings> {

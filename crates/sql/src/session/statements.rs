@@ -11,7 +11,7 @@ use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType};
 use crate::plan::{Node, Op, Plan};
 use crate::planner::{self, Parameter, Settings};
-use crate::syntax::{Grid, GridStatement, Query, Statement};
+use crate::syntax::{Grid, GridStatement, Insert, Query, Statement};
 use crate::tables::{changelog, upgrades};
 use keystead_sql_direct::plan::Direct;
 use std::collections::BTreeMap;
@@ -31,11 +31,12 @@ pub(crate) fn is_streamed(entry: &Entry) -> bool {
     matches!(entry, Entry::Table(table) if table.table.connector() != batch::MAP_CONNECTOR)
 }
 
-/// Whether a query reads, through views, a table that is not stored in the grid, or a process function.
+/// Whether a query reads, through views, a table that is not stored in the grid, or a process function, and
+/// has no part that only a batch query can have.
 pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
     let streams = |name: &Vec<String>| catalog.resolve(name).is_some_and(is_streamed);
-    let (tables, has_process) = planner::reads(query, catalog)?;
-    Ok(has_process || tables.iter().any(streams))
+    let reads = planner::reads(query, catalog)?;
+    Ok(!reads.has_stage && (reads.has_process || reads.tables.iter().any(streams)))
 }
 
 impl Session {
@@ -61,7 +62,7 @@ impl Session {
         match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
-                if is_streaming(query, &objects.catalog)? {
+                if self.streams(query, &objects)? {
                     let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
                     let warnings = self.plan_warnings(&plan, &plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
@@ -69,7 +70,7 @@ impl Session {
                 // `FOR UPDATE` takes no lock, but has the rows checked at the commit.
                 let checks = self.shared.host.transaction.iter().filter(|_| !query.tree().locks.is_empty());
                 checks.for_each(|transaction| transaction.make_strict());
-                let rows = self.batch(query, &objects).await?.run(query, parameters).await?;
+                let rows = self.batch(query, &objects, parameters).await?.run(query, parameters).await?;
                 Ok(Outcome {
                     warnings: self.frozen_views(query, &objects).await?,
                     ..Outcome::with_rows("SELECT", rows)
@@ -116,9 +117,16 @@ impl Session {
     async fn explain(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Vec<String>> {
         let (objects, lines) = (self.objects().await?, |text: String| Vec::from_iter(text.lines().map(str::to_owned)));
         if let Statement::Query(query) = statement
-            && !is_streaming(query, &objects.catalog)?
+            && !self.streams(query, &objects)?
         {
-            return Ok(lines(self.batch(query, &objects).await?.explain(query, parameters)?));
+            return Ok(lines(self.batch(query, &objects, parameters).await?.explain(query, parameters)?));
+        } else if let Some(inserts) = self.batch_inserts(statement, &objects, parameters)? {
+            let mut all = Vec::new();
+            for Insert { table, query, .. } in inserts {
+                let plan = self.batch(query, &objects, parameters).await?.explain(query, parameters)?;
+                all.extend(lines(format!("Insert into {}\n{plan}", table.text)));
+            }
+            return Ok(all);
         }
         let objects = self.with_streams(statement, objects).await?;
         let (plan, savepoint) = match statement {
@@ -138,11 +146,13 @@ impl Session {
         Ok(match statement {
             Statement::Query(query) => {
                 let objects = self.objects().await?;
-                Some(match is_streaming(query, &objects.catalog)? {
+                Some(match self.streams(query, &objects)? {
                     true => {
                         result_of(&*self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?)?
                     }
-                    false => Rows::of(self.batch(query, &objects).await?.columns(query, parameters)?, Vec::new()),
+                    false => {
+                        Rows::of(self.batch(query, &objects, parameters).await?.columns(query, parameters)?, Vec::new())
+                    }
                 })
             }
             Statement::Grid(GridStatement(grid)) => match &**grid {
@@ -167,7 +177,8 @@ impl Session {
         if query.parameters == 0 {
             return Ok(BTreeMap::new());
         }
-        Ok(self.batch(query, &objects).await?.parameter_types(query).unwrap_or_default())
+        let batch = Batch::prepare(&self.shared, query, &objects, planner::Tables::new()).await?;
+        Ok(batch.parameter_types(query).unwrap_or_default())
     }
 
     /// Plans a streaming statement, and checks the roles that its tables need.
@@ -269,9 +280,5 @@ impl Session {
     pub(crate) fn drop_temporary(&mut self) {
         self.state.temporary.clear();
         self.state.functions.clear();
-    }
-
-    pub(super) async fn batch(&self, query: &Query, objects: &Objects) -> Result<Batch> {
-        Batch::prepare(&self.shared, query, objects).await
     }
 }

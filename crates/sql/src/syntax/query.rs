@@ -33,6 +33,7 @@ struct Parsed {
     tree: ast::Query,
     start: Location,
     passes_table: bool,
+    has_stage: bool,
     /// Where each word is first written, by its upper case.
     words: BTreeMap<String, Location>,
     /// The options of each `OPTIONS` hint, by the position of the name before it.
@@ -72,7 +73,8 @@ impl Query {
         };
         check_depth(lexemes)?;
         let translated = translate(lexemes, anonymous)?;
-        let tree = parse_tree(&translated.tokens, last.span.end)?;
+        let mut tree = parse_tree(&translated.tokens, last.span.end)?;
+        let has_stage = keystead_sql_batch::mark(|marks| super::visit(&mut tree, marks))?;
         let (mut words, mut options) = (BTreeMap::new(), BTreeMap::new());
         for lexeme in lexemes {
             if let Token::Word(word) = &lexeme.token {
@@ -89,6 +91,7 @@ impl Query {
                 tree,
                 start: first.span.start,
                 passes_table: translated.passes_table,
+                has_stage,
                 words,
                 options,
             }),
@@ -130,6 +133,11 @@ impl Query {
     /// Whether it has the syntax of a process function's call.
     pub(crate) fn passes_table(&self) -> bool {
         self.parsed.passes_table
+    }
+
+    /// Whether it is recursive or calls a graph function.
+    pub(crate) fn has_stage(&self) -> bool {
+        self.parsed.has_stage
     }
 
     /// Whether it has this word, which is given in upper case.

@@ -51,7 +51,7 @@ pub(super) struct Translated {
     pub(super) tokens: Vec<TokenWithSpan>,
     /// The highest parameter number.
     pub(super) parameters: usize,
-    /// Whether a function other than a window function gets a table.
+    /// Whether a function other than a window or graph function gets a table.
     pub(super) passes_table: bool,
     /// The open parentheses, and where each is in `tokens`.
     open: Vec<(Inside, usize)>,
@@ -185,8 +185,9 @@ impl Translated {
             && follows(&[Token::LParen, Token::RArrow])
             && (names_table || cursor.peek() == Some(&Token::LParen))
             || lexeme.is("PARTITION") && cursor.sees("BY") && follows(&[Token::RParen]);
-        if let Some((inside @ Inside::Call, _)) = self.open.last_mut().filter(|_| is_table_argument) {
-            (*inside, self.passes_table) = (Inside::Process, true);
+        if let Some((inside @ Inside::Call, start)) = self.open.last_mut().filter(|_| is_table_argument) {
+            *inside = Inside::Process;
+            self.passes_table |= !keystead_sql_batch::is_graph_function(&self.tokens[*start - 1].to_string());
         }
         match self.inside() {
             _ if lexeme.is("pg_catalog") && names_builtin && cursor.eat_token(&Token::Period) => {}

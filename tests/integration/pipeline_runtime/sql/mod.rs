@@ -1,14 +1,17 @@
 //! SQL on running grids: jobs, the catalogue, queries over the grid, the command and the Postgres protocol.
 
 mod alignment;
+mod batch_mode;
 mod catalog;
 mod changes;
 mod command;
 mod feeds;
+mod graphs;
 mod indexes;
 mod jobs;
 mod postgres;
 mod queries;
+mod recursion;
 mod slow_tasks;
 mod tables;
 mod transactions;

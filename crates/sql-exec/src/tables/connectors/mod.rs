@@ -5,6 +5,7 @@ pub(crate) mod cdc;
 mod datagen;
 #[cfg(feature = "elasticsearch")]
 mod elasticsearch;
+pub mod feed;
 pub(super) mod filesystem;
 mod http;
 #[cfg(feature = "iceberg")]
@@ -143,6 +144,8 @@ pub(super) fn find(table: &Table) -> Result<&'static dyn Connector> {
     let name = table.required("connector")?;
     if mysql::is_chosen(table) {
         return Ok(&mysql::MySqlJdbc);
+    } else if name == feed::CONNECTOR {
+        return Ok(&feed::Feed);
     } else if let Some((_, connector)) = CONNECTORS.iter().find(|(known, _)| *known == name) {
         return Ok(*connector);
     }

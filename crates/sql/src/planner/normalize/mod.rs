@@ -125,9 +125,6 @@ impl VisitorMut for Normalizer<'_> {
 
 impl Normalizer<'_> {
     fn query(&self, query: &mut ast::Query) -> Result<()> {
-        if query.with.as_ref().is_some_and(|with| with.recursive) {
-            return unsupported("RECURSIVE", "");
-        }
         // A transaction checks all that it has read, so plain locks add nothing.
         if std::mem::take(&mut query.locks).iter().any(|lock| lock.nonblock.is_some()) {
             return unsupported("NOWAIT or SKIP LOCKED", "leave it out, and repeat a transaction that conflicts");

@@ -1,20 +1,15 @@
 //! Keeps the rules of DataFusion's optimizer away from the plans whose results they would change.
 
-mod lists;
-mod unnests;
-
 use super::subqueries::{NullableSubqueries, SubqueriesToJoins};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{NullEquality, Result, ScalarValue};
+use datafusion::common::{NullEquality, ScalarValue};
 use datafusion::execution::SessionStateBuilder;
 use datafusion::logical_expr::{BinaryExpr, Expr, JoinType, LogicalPlan, Operator, Projection, binary_expr, lit};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use keystead_sql_batch::corrections::{Apply, Rewritten, lists, unnests};
 use std::sync::Arc;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
-type Rewritten = Result<Transformed<LogicalPlan>>;
-/// Applies DataFusion's rule to a node.
-type Apply<'a> = &'a dyn Fn(LogicalPlan) -> Rewritten;
 
 /// Corrects the optimizer of a session for batch queries.
 pub(crate) fn install(mut builder: SessionStateBuilder) -> SessionStateBuilder {

@@ -105,7 +105,8 @@ async fn start(query: &Query, shared: &Shared, snapshot: &Snapshot, arguments: &
     let values =
         arguments.parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
     let plan = budget::planning(async {
-        let plan = batch::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?;
+        let plan =
+            keystead_sql_batch::corrections::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?;
         crate::planner::analyze_and_optimize(&state, plan)
     });
     let plan = plan.await.map_err(failure)?;

@@ -61,7 +61,10 @@ impl Session {
             Err(_) if !is_streamed => (*before).clone(),
             streams => streams?,
         };
-        let selected = self.columns_of(query, if is_streamed { &streams } else { &before }).await?;
+        let selected = match self.runs_once(query, &before)? {
+            true => self.batch(query, &before, &[]).await?.columns(query, &[])?,
+            false => self.columns_of(query, if is_streamed { &streams } else { &before }).await?,
+        };
         // If only a batch query can read its tables, the columns get local times.
         let mut zoned =
             planner::zoned_columns(query, &selected, &streams.catalog, &streams.functions).unwrap_or_default();
@@ -80,7 +83,7 @@ impl Session {
         let (after, insert) =
             (self.objects().await?, Insert { table: name.clone(), columns, query: query.clone(), options: Vec::new() });
         // As in Postgres, a table of the grid gets the present rows of other such tables.
-        let inserted = match after.is_managed(key) && !is_streaming(query, &after.catalog)? {
+        let inserted = match after.is_managed(key) && !self.streams(query, &after)? {
             true => self.write(&Write::of(&insert), &after, &[]).await,
             false => self.execute_inner(&Statement::Insert(vec![insert])).await,
         };

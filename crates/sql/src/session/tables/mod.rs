@@ -17,6 +17,7 @@ pub(super) use definitions::check_altered;
 pub(super) use hashes::job_of_hashes;
 pub use store::Store;
 pub(super) use streams::{clock_warnings, followed_tables, job_warnings};
+pub(super) use writes::STREAMING_WORDS;
 
 use super::objects::Objects;
 use super::{Error, Outcome, Result, Session};
@@ -28,7 +29,7 @@ use crate::tables::managed;
 
 impl Objects {
     /// The table of the grid that a statement changes.
-    fn grid_table(&self, name: &Name) -> Result<&TableEntry> {
+    pub(super) fn grid_table(&self, name: &Name) -> Result<&TableEntry> {
         let (what, remedy) = match self.catalog.find(name)? {
             Entry::Table(entry) if managed::is_map(&entry.table) => return Ok(entry),
             Entry::Table(entry) => (format!("a {} table", entry.table.connector()), "use a plain INSERT INTO"),

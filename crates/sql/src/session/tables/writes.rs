@@ -7,7 +7,6 @@ use crate::expr::RowEvaluator;
 use crate::planner::writes::{RowPlanner, is_default};
 use crate::planner::{self, Parameter};
 use crate::session::objects::Objects;
-use crate::session::statements::is_streaming;
 use crate::session::{Error, Outcome, Result, Role, Rows, Session};
 use crate::syntax::{Name, Query, Statement, Verb, Write};
 use crate::tables::{MapFormat, managed};
@@ -20,7 +19,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Only a streaming query has these.
-const STREAMING_WORDS: [&str; 5] = ["DESCRIPTOR", "TUMBLE", "HOP", "MATCH_RECOGNIZE", "SYSTEM_TIME"];
+pub(in crate::session) const STREAMING_WORDS: [&str; 5] =
+    ["DESCRIPTOR", "TUMBLE", "HOP", "MATCH_RECOGNIZE", "SYSTEM_TIME"];
 
 fn check_width(given: usize, targets: &[usize], table: &Name) -> Result<()> {
     if given == targets.len() {
@@ -97,12 +97,12 @@ impl Session {
         let is_appended = |name: &Vec<String>| matches!(objects.catalog.resolve(name), Some(Entry::Table(entry)) if managed::is_append_only(&entry.table));
         let suits_job = !managed::enforces_key(table) || managed::is_append_only(table) && read.iter().all(is_appended);
         let wants_job = settings.wants_job() || STREAMING_WORDS.iter().any(|word| insert.query.has_word(word));
-        let is_once = settings.is_batch()
+        let is_once = self.runs_once(&insert.query, objects)?
             || !suits_job && !wants_job
             || self.shared.host.transaction.is_some() && managed::is_managed(table) && !wants_job
             || has_values && managed::is_managed(table)
             || reads_itself && !insert.query.has_word("SYSTEM_TIME");
-        if (read.is_empty() || is_once) && !is_streaming(&insert.query, &objects.catalog)? {
+        if (read.is_empty() || is_once) && !self.streams(&insert.query, objects)? {
             return self.write(&write, objects, parameters).await.map(Some);
         }
         Ok(None)
@@ -196,14 +196,13 @@ impl Session {
         objects: &Objects,
         parameters: &[Parameter],
     ) -> Result<Rows> {
-        if is_streaming(query, &objects.catalog)? {
+        if self.streams(query, objects)? {
             let cause = "this statement can read only tables of the grid";
-            return Err(Error::invalid(
-                cause,
-                "load the rows of another table or a process function with a plain INSERT INTO first",
-            ));
+            let remedy =
+                "load the other rows with a plain INSERT INTO first, or SET 'execution.runtime-mode' = 'batch'";
+            return Err(Error::invalid(cause, remedy));
         }
-        let mut batch = self.batch(query, objects).await?;
+        let mut batch = self.batch(query, objects, parameters).await?;
         batch.targets = targets;
         batch.run(query, parameters).await
     }

@@ -7,7 +7,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection};
 
-pub(crate) fn separate(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub fn separate(plan: LogicalPlan) -> Result<LogicalPlan> {
     let separated = plan.transform_up_with_subqueries(|node| {
         if !matches!(&node, LogicalPlan::Projection(projection) if redefines_a_column(projection)) {
             return Ok(Transformed::no(node));

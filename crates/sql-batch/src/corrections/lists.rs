@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 const HIDDEN: &str = "$hidden";
 
-pub(super) fn simplify(plan: LogicalPlan, apply: Apply<'_>) -> Rewritten {
+pub fn simplify(plan: LogicalPlan, apply: Apply<'_>) -> Rewritten {
     let names = NamePreserver::new(&plan);
     let hidden = plan.map_expressions(|expr| hide(expr, &names))?;
     if !hidden.transformed {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Hides the order of the results of joins and grouping sets, and of the inputs of limits and windows. It must run
 /// before sorts are added and moved.
 #[derive(Debug)]
-pub(super) struct HideOrders;
+pub struct HideOrders;
 
 impl PhysicalOptimizerRule for HideOrders {
     fn name(&self) -> &str {

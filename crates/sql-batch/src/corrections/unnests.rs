@@ -8,11 +8,11 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
 /// The rules that rely on unique columns.
-pub(super) const USERS: [&str; 4] =
+pub const USERS: [&str; 4] =
     ["replace_distinct_aggregate", "eliminate_join", "eliminate_duplicated_expr", "optimize_projections"];
 
 #[derive(Debug)]
-pub(super) struct HideUniqueColumns;
+pub struct HideUniqueColumns;
 
 impl OptimizerRule for HideUniqueColumns {
     fn name(&self) -> &str {

@@ -1,11 +1,12 @@
 //! The grid as one caller may use it. Sessions have no other way to the [`Host`], so every call is checked.
 
+mod temporary;
+
 use super::access::{self, Caller, Need, Resource, Role};
 use super::objects::Stored;
 use super::restore::Savepoint;
-use super::{Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Result, Source, Store, job};
+use super::{Entries, Entry, Error, Host, Job, MapInfo, Result, Source, Store, job};
 use crate::data::{Column, Row, Value};
-use crate::dataflow::RESULT;
 use crate::plan::Plan;
 use crate::syntax::Statement;
 use crate::syntax::on_large_stack;
@@ -34,14 +35,6 @@ pub(super) struct Permitted {
     pub(super) run: Option<u32>,
     /// Whether it has the rules of 0.1.1 for the sake of a peer or a running job.
     pub(super) is_downgraded: bool,
-}
-
-/// The pipeline of one statement. It needs no role on its name, and is cancelled when this is dropped.
-pub(super) struct Temporary {
-    guard: Guard,
-    name: String,
-    needs: Vec<Need>,
-    _lease: Lease,
 }
 
 /// An entry of the audit log, written when it is dropped.
@@ -262,15 +255,6 @@ impl Guard {
             .await
     }
 
-    pub(super) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
-        self.check_all(&plan.needs)?;
-        self.before_job().await?;
-        let name = format!("query-{:016x}", self.host.random());
-        let lease = self.host.lease(&name)?;
-        self.host.launch(&name, job::arguments(plan, Some(&lease.owner))?).await?;
-        Ok(Temporary { guard: self.clone(), name, needs: plan.needs.clone(), _lease: lease })
-    }
-
     /// The jobs that the caller may read.
     pub(super) async fn jobs(&self) -> Result<Vec<Job>> {
         self.check_session()?;
@@ -461,25 +445,5 @@ impl Gate for Guard {
 
     fn transaction(&self) -> Option<&dyn Transaction> {
         self.transaction.as_deref()
-    }
-}
-
-impl Temporary {
-    /// Waits for its end, and removes it.
-    pub(super) async fn complete(self) -> Result<()> {
-        self.guard.host.finished(&self.name).await?;
-        self.guard.host.cancel(&self.name).await
-    }
-
-    /// Acknowledges the results up to a token and returns the next, so a slow client slows the pipeline down. A page
-    /// comes after a short wait even if it is empty, so a revocation also ends an idle query.
-    pub(super) async fn next(&self, token: Option<Bytes>) -> Result<Outputs> {
-        let (host, name) = (&self.guard.host, &self.name);
-        let acknowledge = async {
-            let Some(token) = token.clone() else { return Ok(()) };
-            host.acknowledge(name, RESULT, token).await
-        };
-        let (page, ()) = futures::try_join!(host.poll(name, RESULT, token.clone()), acknowledge)?;
-        self.guard.check_all(&self.needs).map(|()| page)
     }
 }

@@ -1,0 +1,112 @@
+//! Tables whose rows are computed each time that they are scanned.
+
+use crate::carry;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::Result;
+use datafusion::datasource::source_as_provider;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use futures::stream::BoxStream;
+use keystead_sql_exec::data::{Row, SqlType, arrow, instants};
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+pub type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+pub trait Producer: Any + Send + Sync {
+    /// How it gets its rows, for `EXPLAIN`.
+    fn describe(&self) -> String;
+
+    /// Whether it can use a filter to leave rows out. The query still applies it.
+    fn takes(&self, _filter: &Expr) -> bool {
+        false
+    }
+
+    /// The rows, with these columns of the table. Nothing happens before the stream is polled.
+    fn produce(self: Arc<Self>, columns: Vec<usize>, filters: Vec<Expr>) -> Batches;
+}
+
+pub fn table(schema: SchemaRef, producer: Arc<dyn Producer>) -> Arc<dyn TableProvider> {
+    Arc::new(Produced { schema, producer, columns: Vec::new(), filters: Vec::new() })
+}
+
+pub(crate) fn producer_of(scan: &TableScan) -> Option<Arc<dyn Producer>> {
+    let provider = source_as_provider(&scan.source).ok()?;
+    (&*provider as &dyn Any).downcast_ref::<Produced>().map(|table| Arc::clone(&table.producer))
+}
+
+/// See [`Producer::describe`].
+pub fn description(scan: &TableScan) -> Option<String> {
+    producer_of(scan).map(|producer| producer.describe())
+}
+
+/// Rows as a batch whose timestamps are instants where the schema says so.
+pub fn batch_of(schema: &SchemaRef, rows: &[Row]) -> Result<RecordBatch> {
+    let array = |at: usize| {
+        let ty = schema.field(at).data_type();
+        instants::relabel(arrow::to_array(&SqlType::from_arrow(ty)?, rows.iter().map(|row| &row[at]))?, ty)
+    };
+    let arrays = (0..schema.fields().len()).map(array).collect::<keystead_stream::Result<_>>().map_err(carry)?;
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)
+}
+
+/// A table, or with `columns` and `filters` one scan of it.
+struct Produced {
+    schema: SchemaRef,
+    producer: Arc<dyn Producer>,
+    columns: Vec<usize>,
+    filters: Vec<Expr>,
+}
+
+impl fmt::Debug for Produced {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.schema.fmt(f)
+    }
+}
+
+#[async_trait::async_trait]
+impl TableProvider for Produced {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        use TableProviderFilterPushDown::{Inexact, Unsupported};
+        Ok(filters.iter().map(|filter| if self.producer.takes(filter) { Inexact } else { Unsupported }).collect())
+    }
+
+    async fn scan(
+        &self,
+        _: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let columns = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let (schema, producer) = (Arc::new(self.schema.project(&columns)?), Arc::clone(&self.producer));
+        let scan = Produced { schema: Arc::clone(&schema), producer, columns, filters: filters.to_vec() };
+        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![Arc::new(scan)], None, [], false, limit)?))
+    }
+}
+
+impl PartitionStream for Produced {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let batches = Arc::clone(&self.producer).produce(self.columns.clone(), self.filters.clone());
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
+    }
+}

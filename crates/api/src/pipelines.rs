@@ -166,6 +166,13 @@ impl PipelineEdge {
     }
 }
 
+/// Whether a graph job names a URL, which the peers would open with their own credentials.
+fn reads_a_store(kind: &str, arguments_json: &[u8]) -> bool {
+    // Written again, the text has no escapes for these characters.
+    let parsed = || serde_json::from_slice::<serde_json::Value>(arguments_json);
+    kind == "graph-algorithm" && parsed().is_ok_and(|it| it.get("input").unwrap_or(&it).to_string().contains("://"))
+}
+
 #[tonic::async_trait]
 impl v1::pipelines_server::Pipelines for PipelineEdge {
     async fn launch(&self, request: Request<v1::LaunchPipelineRequest>) -> Call<v1::PipelineReply> {
@@ -174,7 +181,8 @@ impl v1::pipelines_server::Pipelines for PipelineEdge {
         let name = if name.is_empty() { &kind } else { &name };
         // The maps that a kind touches are not known here. The arguments of `sql` are a plan that may also name any
         // file or URL, and that has not passed the checks of a statement.
-        let role = if kind == "sql" { Role::Admin } else { Role::Write };
+        let role =
+            if kind == "sql" || reads_a_store(&kind, arguments_json.as_ref()) { Role::Admin } else { Role::Write };
         who.require(role, Resource::Grid).await.map_err(|error| wire::status(&error))?;
         self.change(&who, name, async {
             wire::check_name("kind of pipeline", &kind)?;

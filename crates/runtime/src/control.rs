@@ -147,6 +147,10 @@ impl Runtime {
         cluster.refresh().await?;
         let plan = |view: &MetaView| check(view).and_then(|()| pipelines::launch(view, row));
         if !self.planned(&plan).await?.is_empty() {
+            // A restored pipeline may have read its bounded sources to their end.
+            for source in row.map_sources().filter(|_| row.restore.is_none()) {
+                followed_map(&cluster.view(), &source.map)?;
+            }
             self.create_maps(row).await?;
             cluster.change(&plan).await?;
         }
@@ -211,7 +215,7 @@ impl Runtime {
     /// Creates the maps that a pipeline writes, or checks that they take what it writes. Those that it follows must exist.
     pub(super) async fn create_maps(&self, row: &PipelineRow) -> Result<()> {
         let layout = Layout::of_ids(row);
-        row.map_sources().try_for_each(|source| followed_map(&self.env.cluster.view(), &source.map).map(drop))?;
+        row.followed_maps().try_for_each(|map| followed_map(&self.env.cluster.view(), map).map(drop))?;
         for (node, sink) in row.graph.nodes.iter().enumerate() {
             let (Role::MapSink { key, codec, .. }, Some(name)) = (&sink.role, layout.map_name(node)) else { continue };
             let create = |view: &MetaView| new_sink_map(view, &name, (*key, *codec));
@@ -308,10 +312,35 @@ pub(super) fn info(row: &PipelineRow) -> PipelineInfo {
     info
 }
 
-/// Hides the arguments whose names start with `secret_`.
+/// Hides the arguments whose names start with `secret_`, and the credentials in the URLs of object stores.
 pub(super) fn redacted(arguments: &serde_json::Value) -> serde_json::Value {
+    use serde_json::Value;
     let mut shown = arguments.clone();
+    let mut open = vec![&mut shown];
+    while let Some(value) = open.pop() {
+        match value {
+            Value::Object(fields) => open.extend(fields.values_mut()),
+            Value::Array(items) => open.extend(items),
+            Value::String(url)
+                if url.contains("://") && url.contains('?') && keystead_connectors::store::validate(url).is_ok() =>
+            {
+                *url = redact(url)
+            }
+            _ => {}
+        }
+    }
     let fields = shown.as_object_mut().into_iter().flatten();
     fields.filter(|(name, _)| name.starts_with("secret_")).for_each(|(_, value)| *value = "******".into());
     shown
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_stores_credentials_are_not_shown() {
+        let with = |url: &str| json!({ "input": [{ "path": url }], "page": "https://example.com/?key=1" });
+        assert_eq!(super::redacted(&with("s3://b/k?region=eu&secret_access_key=hush")), with("s3://b/k?region=eu"));
+    }
 }

@@ -1,7 +1,8 @@
 //! Tables whose rows are computed each time that they are scanned.
 
 use crate::carry;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, UInt64Array};
+use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result;
@@ -11,7 +12,8 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, Tab
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
-use futures::stream::BoxStream;
+use futures::TryStreamExt;
+use futures::stream::{self, BoxStream};
 use keystead_sql_exec::data::{Row, SqlType, arrow, instants};
 use std::any::Any;
 use std::fmt;
@@ -55,6 +57,18 @@ pub fn batch_of(schema: &SchemaRef, rows: &[Row]) -> Result<RecordBatch> {
     let arrays = (0..schema.fields().len()).map(array).collect::<keystead_stream::Result<_>>().map_err(carry)?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)
+}
+
+/// A sort must fit a batch into its share of the memory, and counts the whole of one for each slice of it.
+fn parts(batch: RecordBatch, most: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+    let rows = batch.num_rows();
+    (0..rows).step_by(most).map(move |first| {
+        let part = batch.slice(first, most.min(rows - first));
+        if rows <= most || part.num_columns() == 0 {
+            return Ok(part);
+        }
+        Ok(take_record_batch(&part, &UInt64Array::from_iter_values(0..part.num_rows() as u64))?)
+    })
 }
 
 /// A table, or with `columns` and `filters` one scan of it.
@@ -105,8 +119,10 @@ impl PartitionStream for Produced {
         &self.schema
     }
 
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+    fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let batches = Arc::clone(&self.producer).produce(self.columns.clone(), self.filters.clone());
+        let rows = context.session_config().batch_size();
+        let batches = batches.map_ok(move |batch| stream::iter(parts(batch, rows))).try_flatten();
         Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
     }
 }

@@ -33,6 +33,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
+/// A query whose sort runs out of memory starts once more, with batches that are so many times smaller.
+const SMALLER_BATCHES: usize = 8;
+
 /// Meters the functions and the analyzer of a session.
 pub fn install(builder: &mut SessionStateBuilder) {
     builder.scalar_functions().iter_mut().flatten().for_each(|function| *function = metered(function));
@@ -53,9 +56,12 @@ pub async fn execute(plan: LogicalPlan, mut state: SessionState) -> Result<Senda
     let mut batches = start(&plan, &state, &attempt).await?;
     let schema = batches.schema();
     let settled = within(Budget::current(), async move {
+        let mut smaller = Some(state.config().batch_size().div_ceil(SMALLER_BATCHES));
         loop {
             let first = batches.next().await;
-            let Some(rows) = attempt.settle() else { return Result::<_>::Ok(stream::iter(first).chain(batches)) };
+            let rows =
+                attempt.settle().or_else(|| smaller.take_if(|_| matches!(&first, Some(Err(it)) if is_full_sort(it))));
+            let Some(rows) = rows else { return Result::<_>::Ok(stream::iter(first).chain(batches)) };
             drop((first, batches));
             state.config_mut().options_mut().set("datafusion.execution.batch_size", &rows.to_string())?;
             attempt = Arc::new(Attempt::repeated());
@@ -63,6 +69,11 @@ pub async fn execute(plan: LogicalPlan, mut state: SessionState) -> Result<Senda
         }
     });
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(settled).try_flatten())))
+}
+
+/// A sort holds some batches of each file that it merges, so one with wide rows may fit if those are smaller.
+fn is_full_sort(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::ResourcesExhausted(what) if what.contains("ExternalSorter"))
 }
 
 async fn start(plan: &LogicalPlan, state: &SessionState, attempt: &Arc<Attempt>) -> Result<SendableRecordBatchStream> {

@@ -2,12 +2,12 @@
 
 use super::peers::{Peers, report_until, stage};
 use crate::common::{TIMEOUT, until};
-use keystead::GridBuilder;
 use keystead::client::{Client, RunningPipeline};
 use keystead::clock::timeout;
 use keystead::graph::{Iterate, Iteration, Limit, Superstep};
-use keystead::stream::{Generator, Pipeline, PipelineReport, Restore, Result, Subscription};
+use keystead::stream::{ErrorPolicy, Generator, Pipeline, PipelineReport, Restore, Result, Subscription};
 use keystead::types::{KeyCodec, ValueCodec};
+use keystead::{Grid, GridBuilder};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
@@ -53,10 +53,20 @@ impl Iteration<u64> for Relay {
 }
 
 fn relay(p: &Pipeline, (ballast, supersteps): (usize, Option<u32>)) {
-    let states = p.source("keys", Generator::new(Some(KEYS), |key| (key, 0)));
+    let states = match supersteps {
+        Some(_) => p.source("keys", Generator::new(Some(KEYS), |key| (key, 0))).into(),
+        None => p.entries::<u64, u32>("keys", "keys"),
+    };
     states
         .iterate("relay", Limit::FailAfter(100_000).blocks(12), Relay { ballast, supersteps })
         .sink("out", Subscription::new());
+}
+
+/// Its results grow behind the stage, so that a block has many more bytes of them than a step takes.
+fn padded(p: &Pipeline, (keys, bytes): (u64, usize)) {
+    let states = p.on_error(ErrorPolicy::DeadLetter).source("keys", Generator::new(Some(keys), |key| (key, 0)));
+    let results = states.iterate("relay", Limit::StopAfter(0).blocks(1), Relay { ballast: 0, supersteps: None });
+    results.flat_map(move |(key, _)| vec![(key, "x".repeat(bytes / 4)); 4]).sink("out", Subscription::new());
 }
 
 /// Its subscription fills up, so that the scan stops halfway until it is read.
@@ -65,7 +75,7 @@ fn copy(p: &Pipeline, (): ()) {
 }
 
 fn register(builder: GridBuilder) -> GridBuilder {
-    builder.partitions(2).pipeline("relay", relay).pipeline("copy", copy)
+    builder.partitions(2).pipeline("relay", relay).pipeline("padded", padded).pipeline("copy", copy)
 }
 
 fn supersteps(report: &PipelineReport) -> u64 {
@@ -109,8 +119,13 @@ async fn split_to(client: &Client, count: u32) {
 async fn supersteps_continue_through_a_kill_a_join_splits_and_a_restore() {
     let (mut peers, store) = (Peers::start(3, register).await, tempfile::tempdir().unwrap());
     let client = peers.client().await;
+    let keys = peers.grid(0).map::<u64, u32>("keys").await.unwrap();
+    for key in 0..KEYS {
+        keys.put(&key, &0).await.unwrap();
+    }
     let pipeline = client.pipelines().launch("relay", &(2_000, None::<u32>)).await.unwrap();
     advances(&pipeline).await;
+    drop((keys, client.drop_map("keys").await.unwrap()));
     peers.kill((0..3).find(|at| peers.leads(*at) > 0).unwrap());
     peers.add(register).await;
     advances(&pipeline).await;
@@ -136,6 +151,23 @@ async fn supersteps_continue_through_a_kill_a_join_splits_and_a_restore() {
 async fn shards_whose_windows_are_full_still_take_each_others_messages() {
     let peers = Peers::start(1, register).await;
     assert_relayed(&peers.client().await.pipelines().launch("relay", &(200_000, Some(3))).await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn supersteps_go_on_at_the_memory_limit() {
+    let grid = register(Grid::builder().listen("127.0.0.1:0").memory().memory_limit(16 << 20)).start().await.unwrap();
+    grid.wait_ready(TIMEOUT).await.unwrap();
+    assert_relayed(&grid.launch("relay", &(200_000, Some(3))).await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn results_that_grow_behind_the_stage_all_arrive() {
+    let peers = Peers::start(1, register).await;
+    for (keys, bytes) in [(5_000, 2_000), (2, 3_000_000)] {
+        let pipeline = peers.client().await.pipelines().launch("padded", &(keys, bytes)).await.unwrap();
+        assert_eq!(outputs::<(u64, String)>(&pipeline).await.len(), 4 * keys);
+        pipeline.cancel().await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,6 +223,12 @@ async fn the_command_prints_or_stores_a_result_and_leaves_no_job() {
     let summary: serde_json::Value = serde_json::from_str(&graph(&store).await.unwrap()[0]).unwrap();
     assert_eq!(["vertices", "edges", "skipped"].map(|name| summary[name].as_u64()), [Some(3), Some(2), Some(1)]);
     assert!(graph(&store).await.unwrap_err().contains("already"));
+    let input = serde_json::json!({ "files": { "path": path.join("e.csv") } });
+    let left = serde_json::json!({ "algorithm": "degrees", "input": input, "options": { "source": "from", "target": "to" }, "into": "gone" });
+    client.pipelines().launch_as("graph-gone", "graph-algorithm", &left).await.unwrap().wait().await.unwrap();
+    client.drop_map("gone").await.unwrap();
+    graph(&format!("degrees {file} --into gone")).await.unwrap();
+    client.drop_map("gone").await.expect("the command has written it again");
     let degrees = graph("degrees --map parts --source vertex --target component --json").await.unwrap();
     assert_eq!(degrees[0], r#"{"vertex":"7","out_degree":1,"in_degree":3}"#);
 

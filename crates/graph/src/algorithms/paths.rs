@@ -2,9 +2,10 @@
 
 use crate::graph::{Edge, Graph};
 use crate::total::Limit;
-use crate::vertex::{Vertex, VertexProgram};
+use crate::vertex::{Runner, Vertex, VertexProgram};
 use keystead_stream::{Data, Error, Key, Result, Stream};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The end of a shortest path to a vertex.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,7 +23,10 @@ impl<K: Key + Data + Ord, V: Data> Graph<K, f64, V> {
     /// of the shortest paths has edges, and two more.
     pub fn shortest_paths(&self, uid: &str, start: K, limit: Limit) -> Stream<(K, Route<K>)> {
         let graph = self.try_map_edges(checked_weight);
-        let routes = graph.run_as((uid, "shortest paths"), graph.shape(), limit, Relax { start });
+        let (missing, shape) = (no_start(&start), graph.shape());
+        let mut runner = Runner::<K, f64, V, _>::new(Relax { start }, shape, limit);
+        runner.if_empty = Some(missing);
+        let routes = graph.add_stage::<(K, Option<Route<K>>)>((uid, "shortest paths"), shape, Arc::new(runner));
         routes.flat_map(|(vertex, route)| Some((vertex, route?))).try_map(|(vertex, route)| match route.distance {
             f64::INFINITY => {
                 Err(Error::failed("a path is too long for a floating-point number").with_remedy("scale the weights"))

@@ -9,7 +9,7 @@ use keystead_stream::{Data, Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Results are emitted a row at a time, and the functions behind the stage may multiply them.
+/// A row of results is written again if a piece emits only some of them.
 const OUTPUT_BYTES: usize = 32 << 10;
 
 /// Names bytes that a block keeps between supersteps: a kind that the program chooses, and an index.

@@ -134,11 +134,12 @@ impl Supersteps {
     /// Returns whether there was a row of results left.
     fn emit_row(&mut self, scope: Scope<'_>, prefix: &[u8], cx: &mut Context<'_>) -> Result<bool> {
         let Some((row, events)) = self.rows.first(cx, scope, prefix, 1)?.pop() else { return Ok(false) };
-        let mut events = Reader(&events);
-        while events.has_more() {
-            self.next.emit(events.bytes()?, cx.output())?;
+        let (mut rest, enough) = (Reader(&events), cx.output().bytes() + PART_BYTES);
+        // The functions behind the stage may make much more of a result.
+        while rest.has_more() && cx.output().bytes() < enough {
+            self.next.emit(rest.bytes()?, cx.output())?;
         }
-        self.rows.set(cx, scope, &row, None).map(|()| true)
+        self.rows.set(cx, scope, &row, rest.has_more().then(|| events.slice_ref(rest.0))).map(|()| true)
     }
 
     fn commit_effect(

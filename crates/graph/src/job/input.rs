@@ -42,14 +42,13 @@ fn rows(p: &Pipeline, arguments: &Arguments) -> Stream<PushedEdge> {
     match (&arguments.input, weight) {
         (Input::Files { path, options }, weight) => {
             let mut options = (**options).clone();
-            // Without a header, the first two columns are the ends.
-            let named =
-                [("source", &arguments.options.source), ("target", &arguments.options.target), ("weight", &weight)];
-            let named = named.into_iter().filter_map(|(field, column)| Some((field.to_owned(), column.clone()?)));
-            options.columns.extend(named);
-            if !options.no_header {
-                options.columns.extend([("source".to_owned(), source), ("target".to_owned(), target)]);
+            let given = [&arguments.options.source, &arguments.options.target];
+            for (at, (field, name)) in [("source", source), ("target", target)].into_iter().enumerate() {
+                // Without a header, the columns have numbers.
+                let is_numbered = options.no_header && given[at].is_none();
+                options.columns.insert(field.to_owned(), if is_numbered { (at + 1).to_string() } else { name });
             }
+            options.columns.extend(weight.clone().map(|column| ("weight".to_owned(), column)));
             match weight {
                 Some(_) => p
                     .source(EDGES, Files::<Weighted>::new(path, options))

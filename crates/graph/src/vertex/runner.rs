@@ -26,12 +26,14 @@ pub(crate) struct Runner<K, E, V, P> {
     program: P,
     shape: Shape,
     limit: Limit,
+    /// What a graph without vertices fails with.
+    pub if_empty: Option<Error>,
     types: PhantomData<fn(K, E, V)>,
 }
 
 impl<K, E, V, P> Runner<K, E, V, P> {
     pub fn new(program: P, shape: Shape, limit: Limit) -> Self {
-        Runner { program, shape, limit, types: PhantomData }
+        Runner { program, shape, limit, if_empty: None, types: PhantomData }
     }
 }
 
@@ -74,7 +76,9 @@ impl<K: Key + Data, E: Data, V: Data, P: VertexProgram<K, E, V>> Program for Run
 impl<K: Key + Data, E: Data, V: Data, P: VertexProgram<K, E, V>> Runner<K, E, V, P> {
     fn run(&self, block: &mut Block<'_>, superstep: u32, inbox: &[Message]) -> Result<Flow> {
         let (has_work, (vertices, previous)) = total::merged::<(u64, P::Total)>(inbox)?;
-        if self.limit.ends(superstep, !has_work || superstep > 0 && self.program.has_converged(&previous))? {
+        if let Some(error) = self.if_empty.as_ref().filter(|_| vertices == 0) {
+            return Err(error.clone());
+        } else if self.limit.ends(superstep, !has_work || superstep > 0 && self.program.has_converged(&previous))? {
             return self.finish(block);
         }
         let mut is_active = read_active(block.store)?;

@@ -217,6 +217,8 @@ fn what_has_no_right_answer_fails() {
     assert!(paths(-1.0, 1).contains("the edge from 1 to 2 has the weight -1"));
     assert!(paths(f64::NAN, 1).contains("the weight NaN"));
     assert!(paths(1.0, 9).contains("the start 9 is no vertex"));
+    let empty = failure(|p| path(p, 1.0).filter_edges(|_| false).shortest_paths("g", 9, Limit::FailAfter(9)));
+    assert!(empty.contains("the start 9 is no vertex"));
     assert!(paths(f64::MAX, 1).contains("too long"));
     assert!(failure(|p| path(p, 1.0).connected_components("g", Limit::FailAfter(3))).contains("not converged after 3"));
     assert!(failure(|p| path(p, 1.0).page_rank("g", PageRank::default().damping(1.0))).contains("damping"));

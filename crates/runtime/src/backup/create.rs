@@ -116,9 +116,10 @@ fn deployed_apps(view: &MetaView) -> BTreeMap<String, App> {
     deployed.map(|(name, app)| (name.clone(), app.clone())).collect()
 }
 
-/// Whether it is a streaming SQL query, which ends with its client.
+/// Whether it runs for a SQL query, which ends with its client.
 fn serves_a_client(row: &PipelineRow) -> bool {
-    row.kind == "sql" && row.arguments.get("owner").is_some_and(serde_json::Value::is_string)
+    ["sql", "graph-algorithm"].contains(&row.kind.as_str())
+        && row.arguments.get("owner").is_some_and(serde_json::Value::is_string)
 }
 
 fn taken(folder: &Folder) -> Error {

@@ -147,8 +147,8 @@ impl Pass {
 
     #[inline]
     fn is_full(&self, io: &StepIo<'_>, plan: &Plan<'_>) -> bool {
-        // An undo would cost a stage that loops the superstep that it has computed.
-        let is_large = plan.loops && io.writes.as_bytes().len() >= STEP_BYTES / 2;
+        // The step of a stage that loops is never undone for its size: that would lose the computed superstep.
+        let is_large = plan.loops && io.writes.as_bytes().len() + io.out.bytes() >= STEP_BYTES / 2;
         self.items >= plan.limit || io.out.bytes() >= plan.output_bytes || is_large
     }
 }

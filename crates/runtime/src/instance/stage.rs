@@ -121,7 +121,7 @@ impl RunningStage {
             let result = pass.run(&mut self.stage, &mut io, &plan);
             let bytes = io.writes.as_bytes().len() + io.out.bytes();
             let error = match result {
-                Ok(()) if bytes <= STEP_BYTES || pass.items <= 1 && bytes <= ITEM_BYTES => {
+                Ok(()) if bytes <= STEP_BYTES || (pass.items <= 1 || self.loops) && bytes <= ITEM_BYTES => {
                     let done = (pass, io.writes, io.late);
                     self.adapt_limit(done.0.items, bytes, began);
                     let fitting = (done.0.items as u64 * u64::from(self.rows)).checked_div(done.1.count().into());
@@ -140,7 +140,8 @@ impl RunningStage {
             let is_alone = pass.items == usize::from(pass.phase == Phase::Flush) && pass.phase != Phase::End;
             let sets_aside = self.layout.graph.on_error == ErrorPolicy::DeadLetter && error.is_about_one_event();
             match pass.phase {
-                _ if error.kind() == ErrorKind::Fatal => return Err(error),
+                // A loop would compute its superstep again and meet the same error, and cannot do without any item.
+                _ if error.kind() == ErrorKind::Fatal || self.loops => return Err(error),
                 Phase::Item if pass.items > 0 => limit = pass.items,
                 Phase::Flush if pass.items > 1 => limit = pass.items / 2,
                 _ if is_alone && sets_aside && poison.is_none() && self.map.is_none() => poison = Some(error),
@@ -163,6 +164,11 @@ impl RunningStage {
         self.progress.late += late;
         let outbox = self.finish(host, writes, commit)?;
         Ok(Effects { before, acks, outbox, replies: Vec::new() })
+    }
+
+    /// Whether its input is new to the grid. That of a loop is only its own output once its supersteps have begun.
+    pub fn admits_events(&self, watermark: Timestamp) -> bool {
+        self.layout.admits_events(self.node) && !(self.loops && watermark >= Timestamp(0))
     }
 
     /// Whether it has no incoming edge, and so makes its own watermark.

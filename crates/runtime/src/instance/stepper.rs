@@ -181,7 +181,7 @@ impl<'a> Stepper<'a> {
             return Need::Wait(AWAIT_PARENT);
         }
         if has_input || is_due {
-            let admits = stage.reader.as_ref().map_or(stage.layout.admits_events(stage.node), MapReader::is_scanning);
+            let admits = stage.reader.as_ref().map_or(stage.admits_events(watermark), MapReader::is_scanning);
             let is_exhausted = !is_due && self.account.memory.is_exhausted() && admits;
             let is_held = stage.is_source() && self.instance.gate.is_held();
             // Its receivers may be parts that wait for it to get through its forwarded input.
@@ -312,7 +312,7 @@ impl<'a> Stepper<'a> {
                     stage.pushes.extend(shared.pushes.remove(&stage.node).unwrap_or_default());
                 }
                 drop(shared);
-                let takes_input = !is_exhausted || !stage.layout.admits_events(stage.node);
+                let takes_input = !is_exhausted || !stage.admits_events(watermark);
                 let result = match stage.is_push() {
                     true => stage.step_pushes(&host, heartbeat, &mut commit),
                     false if stage.reader.is_some() => stage.step_changes(&host, heartbeat, &mut commit),

@@ -57,8 +57,7 @@ pub(crate) struct Batch {
     pub(crate) targets: Vec<DataType>,
     /// The query's plan, if the caller has made it.
     pub(crate) resolved: Option<LogicalPlan>,
-    /// See [`Stages`].
-    pub(crate) stages: Option<((u32, &'static str), RunGraph)>,
+    stages: Option<((u32, &'static str), RunGraph)>,
 }
 
 /// A DataFusion session that shares the peer's memory for queries.
@@ -92,6 +91,13 @@ impl Batch {
             resolved: None,
             stages: None,
         }
+    }
+
+    /// Lets the query have [`Stages`].
+    pub(crate) fn allow_stages(&mut self, max_rounds: (u32, &'static str), run_graph: RunGraph) {
+        // Otherwise a recursion's rows would leave the order of its rounds, and a LIMIT would take any of them.
+        self.state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;
+        self.stages = Some((max_rounds, run_graph));
     }
 
     /// Defines a view of the query.

@@ -130,7 +130,9 @@ impl Session {
             given.insert(name.clone(), table.map_err(|error| error.at(key_of(&name).unwrap_or_default()))?.1);
         }
         let mut batch = Batch::prepare(&self.shared, query, objects, given).await?;
-        batch.stages = reads.has_stage.then(|| ((self.state.max_rounds(), MAX_RECURSION), self.run_graph()));
+        if reads.has_stage {
+            batch.allow_stages((self.state.max_rounds(), MAX_RECURSION), self.run_graph());
+        }
         Ok(batch)
     }
 

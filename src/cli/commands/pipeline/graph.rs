@@ -155,8 +155,11 @@ pub(crate) async fn graph(args: &GraphArgs, security: &SecurityArgs, out: Out<'_
 /// The job is named after its map, so the same command waits for one that was left running.
 async fn store(client: &Client, map: &str, arguments: &Arguments, json: bool, out: Out<'_>) -> Result<()> {
     let (name, pipelines) = (format!("graph-{map:.90}"), client.pipelines());
-    let is_running = pipelines.list().await?.iter().any(|info| info.name == name);
-    if !is_running && client.maps().await?.iter().any(|present| present.name == map) {
+    let earlier = pipelines.list().await?.into_iter().find(|info| info.name == name);
+    let has_map = client.maps().await?.iter().any(|present| present.name == map);
+    if earlier.as_ref().is_some_and(|info| info.kind == job::KIND) && !has_map {
+        pipelines.get(&name).cancel().await?;
+    } else if earlier.is_none() && has_map {
         let remedy = format!("choose another name, or run `keystead drop {map}` first");
         return Err(Error::new(Code::MapExists, format!("there is a map {map:?} already")).remedy(remedy));
     }

@@ -69,7 +69,8 @@ async fn a_wrong_call_says_what_is_wrong() {
         ("PAGERANK((SELECT 1, 2), start => 1)", "pagerank takes no start"),
         ("SHORTEST_PATHS((SELECT 1, 2, -1), start => 1)", "has the weight -1"),
         ("SHORTEST_PATHS((SELECT 1, 2), start => 3)", "the start 3 is no vertex"),
-        ("CONNECTED_COMPONENTS((VALUES (1, 2), (2, 3)), max_iterations => 1)", "not converged"),
+        ("PAGERANK(roads)", "needs its edges as the first argument"),
+        ("CONNECTED_COMPONENTS((SELECT 1, 2 UNION SELECT 2, 3), max_iterations => 1)", "not converged"),
     ] {
         let error = refusal(&client, &format!("SELECT * FROM {call}")).await;
         assert!(error.contains(cause) && !error.contains("pipeline resume"), "{call}: {error}");

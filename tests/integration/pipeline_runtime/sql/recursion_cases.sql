@@ -22,6 +22,10 @@ WITH RECURSIVE walk(at, seen) AS (
 SELECT seen FROM walk ORDER BY at
 -- [1], [1,2], [1,2,3], [1,2,3,4], [1,2,3,4]
 
+WITH RECURSIVE t(n, a) AS (SELECT 1, CAST(NULL AS INT ARRAY) UNION ALL SELECT n + 1, n || a || NULLIF(n, 2) FROM t WHERE n < 3)
+SELECT a FROM t ORDER BY n
+-- null, [1,1], [2,1,1,null]
+
 WITH RECURSIVE up(id) AS (SELECT 4 UNION ALL SELECT boss FROM staff JOIN up ON staff.id = up.id)
 SELECT COUNT(*), COUNT(id), SUM(CASE WHEN id IS NULL THEN 1 ELSE 0 END) FROM up
 -- 4 3 1

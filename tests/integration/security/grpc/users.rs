@@ -101,6 +101,10 @@ async fn pipelines_and_lists_are_no_way_around_grants() {
     assert_refused(launch(&token, "own2", "bench").await, PermissionDenied, "write on the whole grid");
     admin.users().grant("ann", &["write"]).await.expect("granted");
     assert_refused(launch(&token, "own2", "sql").await, PermissionDenied, "admin on the whole grid");
+    let arguments_json = r#"{"algorithm": "degrees", "input": {"files": {"path": "s3:\/\/lake/a"}}}"#.to_owned();
+    let request = v1::LaunchPipelineRequest { name: "own2".into(), kind: "graph-algorithm".into(), arguments_json };
+    let refusal = connection.call("Pipelines/Launch", &bearer(&token), request).await;
+    assert_refused(refusal, PermissionDenied, "admin on the whole grid");
     assert_refused(launch(&token, "other2", "bench").await, PermissionDenied, "admin:pipeline:other2");
     launch(&token, "own2", "bench").await.expect("launched");
     peer.audited(json!({"user": "ann", "action": "pipeline.launch", "resource": "pipeline:own2", "outcome": "ok"}))

@@ -17,6 +17,7 @@ use emitted::{Emitted, Entry, Origin};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
 use keystead_base::planted::{Bug, planted};
+use keystead_base::types::MapId;
 use keystead_partition::executor::Commit;
 use keystead_partition::journal::{self, Follower, Following};
 use keystead_stream::engine::{Follow, Kind, Record, Role, Scope, StepIo, contain};
@@ -27,6 +28,9 @@ use std::time::Duration;
 /// A shard adopts the watermark of a map's other shards this long after it heard of it, because the rows of
 /// one statement commit separately in each.
 const ADOPT_AFTER: Duration = Duration::from_millis(250);
+
+/// A source that reads a map once cannot continue in another.
+const RELAUNCH: &str = "cancel the pipeline and launch it again";
 
 /// What a stage that follows a map has besides. It is as committed, or about to be.
 pub(super) struct MapReader {
@@ -45,15 +49,20 @@ impl MapReader {
     pub async fn load(instance: &Instance, node: usize) -> keystead_base::error::Result<Option<Self>> {
         let (layout, rows, shard) = (instance.layout(), &instance.endpoint.port.rows, instance.endpoint.shard);
         let Role::Follow(spec) = &layout.graph.nodes[node].role else { return Ok(None) };
-        let map = crate::control::followed_map(&instance.pipeline.env.cluster.view(), &spec.map)?;
+        let map = crate::control::followed_map(&instance.pipeline.env.cluster.view(), &spec.map);
         if spec.is_bounded {
             let progress = instance.progress(node, shard)?;
-            let scan = if progress.ended { Scan::Done } else { Scan::decode(progress.checkpoint, spec)? };
+            let (map, scan) = match progress.ended {
+                // The map may be dropped once it has been read.
+                true => (MapId(0), Scan::Done),
+                false => (map.map_err(|error| error.remedy(RELAUNCH))?, Scan::decode(progress.checkpoint, spec)?),
+            };
             scan.check_map(map, &spec.map)?;
             let follower =
                 Follower { map, slots: rows.slots, since: u64::MAX, position: 0, pipeline: layout.name.clone() };
             return Ok(Some(MapReader::new(spec, follower, None, scan)));
         }
+        let map = map?;
         if rows.follower(layout.id(node))?.is_none_or(|follower| follower.map != map) {
             let followers = vec![((layout.id(node), rows.slots), Following::Join(map, layout.name.clone()))];
             let mut commit = Commit { followers, ..Commit::default() };
@@ -137,9 +146,11 @@ impl RunningStage {
     pub fn step_changes(&mut self, host: &ShardHost, heartbeat: &Heartbeat, commit: &mut Commit) -> Result<Effects> {
         let (began, mut limit) = (Instant::now(), self.limit);
         loop {
+            let is_bounded = self.reader.as_ref().is_some_and(|reader| reader.spec.is_bounded);
             let Some(reader) = self.reader.as_mut().filter(|reader| !reader.is_dropped(host)) else {
+                let resume = "create the map and run `keystead pipeline resume`, or cancel the pipeline";
                 return Err(keystead_stream::Error::new(ErrorKind::Fatal, "the map that it follows has been dropped")
-                    .with_remedy("create the map and run `keystead pipeline resume`, or cancel the pipeline"));
+                    .with_remedy(if is_bounded { RELAUNCH } else { resume }));
             };
             self.out.hold_watermark(reader.holds_watermark().then_some(self.progress.watermark));
             let mut pass =

@@ -74,7 +74,7 @@ impl Scan {
                 if !last.is_empty() && !last.starts_with(&map_prefix(Slot(slot_of(last)), map, &[])) =>
             {
                 let error = Error::new(Code::NoSuchMap, format!("map {name:?} was replaced while it was being read"));
-                Err(error.remedy("cancel the pipeline and launch it again"))
+                Err(error.remedy(super::RELAUNCH))
             }
             _ => Ok(()),
         }

@@ -1,7 +1,7 @@
 //! PostgreSQL's meaning of the calls that Flink's function of the same name refuses.
 
 use super::with_flags;
-use crate::data::SqlType::{BigInt, Bytes, Date, Decimal, Int, IntervalDay, String as Text, Timestamp};
+use crate::data::SqlType::{Array, BigInt, Bytes, Date, Decimal, Int, IntervalDay, String as Text, Timestamp};
 use crate::data::{SqlType, Value};
 use crate::functions::arithmetic::Arithmetic::{self, Add, Subtract};
 use crate::functions::search::Search;
@@ -26,6 +26,7 @@ pub(in crate::functions) fn bind(site: &Site<'_>) -> Option<Result<Bound>> {
         ("||", [Text, other] | [other, Text]) if prints_alike(other) => Bound::new(vec![Text, Text], Text, |a| {
             check_length(a.text(0).len() + a.text(1).len()).map(|()| Value::Text([a.text(0), a.text(1)].concat()))
         }),
+        ("||", [Array(_), _] | [_, Array(_)]) => return concat_arrays(&site.types).map(Ok),
         ("to_timestamp", [seconds]) if seconds.is_numeric() => Bound::new(vec![Decimal(38, 6)], Timestamp(6), |a| {
             i64::try_from(a.digits(0)).map(Value::Int).map_err(|_| overflow(&Timestamp(6)))
         }),
@@ -40,6 +41,25 @@ pub(in crate::functions) fn bind(site: &Site<'_>) -> Option<Result<Bound>> {
         ("regexp_replace", [Text, Text, Text, Text]) => return Some(regexp_replace(site)),
         _ => return None,
     }))
+}
+
+/// Joins two arrays, or an array and an element. An array that is `NULL` counts as empty beside anything else.
+fn concat_arrays(types: &[SqlType]) -> Option<Bound> {
+    let [left, right] = types else { return None };
+    let of = |ty: &SqlType| Array(Box::new(ty.clone()));
+    let (result, is_array) = [[true, true], [true, false], [false, true]].into_iter().find_map(|is_array| {
+        let [left, right] =
+            [(left, is_array[0]), (right, is_array[1])].map(|(ty, is)| if is { ty.clone() } else { of(ty) });
+        Some((left.common(&right).filter(|ty| matches!(ty, Array(_)))?, is_array))
+    })?;
+    let Array(element) = &result else { return None };
+    let parameters = is_array.map(|is_array| if is_array { result.clone() } else { (**element).clone() });
+    let bound = Bound::new(parameters.into(), result, move |a| {
+        let part = |at: usize| if is_array[at] { a.list(at) } else { std::slice::from_ref(a.value(at)) };
+        let is_null = is_array == [true; 2] && a.values().all(Value::is_null);
+        Ok(if is_null { Value::Null } else { Value::List([part(0), part(1)].concat()) })
+    });
+    Some(bound.with_nulls())
 }
 
 fn regexp_replace(site: &Site<'_>) -> Result<Bound> {

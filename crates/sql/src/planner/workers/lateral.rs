@@ -64,6 +64,9 @@ pub(in crate::planner) fn rewrite(factor: &mut TableFactor, environment: &Enviro
     } else if known.contains_key(&process) && !environment.is_streaming {
         let cause = format!("the process function `{name}` needs a table as its first argument");
         return Err(refuse(cause, "write TABLE before the name or the subquery"));
+    } else if keystead_sql_batch::is_graph_function(&upper_name(name)) && !known.contains_key(&process) {
+        let cause = format!("`{name}` needs its edges as the first argument, and cannot be LATERAL");
+        return Err(refuse(cause, "write TABLE name, or (SELECT source, target FROM ...)"));
     } else if matches!(factor, TableFactor::Function { .. }) && upper_name(name) != "UNNEST" {
         return Err(no_table_function(environment, name, &[]));
     }

@@ -41,6 +41,9 @@ pub(super) async fn judge(life: &Life, run: &Run) {
         let lacks = run.seen.borrow().copy_lacks.unwrap_or("a savepoint, or its input");
         run.violation(super::savepoints::CHECK, format!("the copy still lacks {lacks}"));
     }
+    if super::iteration::is_in(run) {
+        super::iteration::judge(life, run, &client).await;
+    }
     // A paused pipeline writes nothing, so that its replicas can be compared.
     run.insist(life, "pause", async || unless_finished(pipeline.pause().await)).await;
     let stored = read(life, run, &client, &pipeline).await;

@@ -7,6 +7,7 @@
 mod clients;
 mod definition;
 mod files;
+mod iteration;
 mod judge;
 mod ledger;
 mod savepoints;
@@ -163,6 +164,8 @@ pub(super) fn draw_plan(seed: u64, shape: &Shape, calm_until: Duration) -> Plan 
 
 fn register(builder: GridBuilder, run: &Run, host: &str) -> GridBuilder {
     let kinds = [(definition::NAME, run.folders.clone()), (definition::COPY, run.copies.clone())];
+    let own = host.to_owned();
+    let builder = builder.pipeline(iteration::NAME, move |p, ()| iteration::define(p, &own));
     kinds.into_iter().fold(builder.stores(Arc::new(run.stores.clone())), |builder, (kind, folders)| {
         let host = host.to_owned();
         builder.pipeline(kind, move |p, workload| definition::define(p, kind, workload, &folders, &host))
@@ -193,6 +196,9 @@ fn add_peers(simulation: &mut Simulation, run: &Rc<Run>) {
 fn add_clients(simulation: &mut Simulation, run: &Rc<Run>) {
     if run.workload.has_push {
         add_client(simulation, run, "producer", clients::produce);
+    }
+    if iteration::is_in(run) {
+        add_client(simulation, run, "iterator", iteration::start);
     }
     add_client(simulation, run, "subscriber", clients::subscribe);
     add_client(simulation, run, "reader", clients::query);

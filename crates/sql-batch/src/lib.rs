@@ -16,6 +16,7 @@ mod producer;
 mod recursion;
 mod spool;
 mod syntax;
+pub mod visit;
 
 pub use graphs::RunGraph;
 pub use keystead_graph::job as graph_job;

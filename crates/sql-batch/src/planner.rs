@@ -54,7 +54,9 @@ impl RelationPlanner for Planner {
         let (plan, alias) = match factor {
             TableFactor::Derived { subquery, alias, .. } if mark == WORK => {
                 let first = input(subquery, &name, context)?;
-                (Pending::plan(Kind::Work, name, self.fields(&first)?, first)?, alias)
+                // As in Postgres, a plain NULL is text.
+                let typed = |it: Field| if it.data_type().is_null() { it.with_data_type(DataType::Utf8) } else { it };
+                (Pending::plan(Kind::Work, name, self.fields(&first)?.into_iter().map(typed).collect(), first)?, alias)
             }
             TableFactor::Derived { subquery, alias, .. } => {
                 (recursion(input(subquery, &name, context)?, name, mark == DISTINCT)?, alias)

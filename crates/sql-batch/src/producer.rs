@@ -25,9 +25,9 @@ pub trait Producer: Any + Send + Sync {
     /// How it gets its rows, for `EXPLAIN`.
     fn describe(&self) -> String;
 
-    /// Whether it can use a filter to leave rows out. The query still applies it.
-    fn takes(&self, _filter: &Expr) -> bool {
-        false
+    /// Whether it applies a filter.
+    fn takes(&self, _filter: &Expr) -> TableProviderFilterPushDown {
+        TableProviderFilterPushDown::Unsupported
     }
 
     /// The rows, with these columns of the table. Nothing happens before the stream is polled.
@@ -62,7 +62,8 @@ pub fn batch_of(schema: &SchemaRef, rows: &[Row]) -> Result<RecordBatch> {
 /// A sort must fit a batch into its share of the memory, and counts the whole of one for each slice of it.
 fn parts(batch: RecordBatch, most: usize) -> impl Iterator<Item = Result<RecordBatch>> {
     let rows = batch.num_rows();
-    (0..rows).step_by(most).map(move |first| {
+    // An empty one is passed on too, so that the query notices its cancellation.
+    (0..rows.max(1)).step_by(most).map(move |first| {
         let part = batch.slice(first, most.min(rows - first));
         if rows <= most || part.num_columns() == 0 {
             return Ok(part);
@@ -96,8 +97,7 @@ impl TableProvider for Produced {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        use TableProviderFilterPushDown::{Inexact, Unsupported};
-        Ok(filters.iter().map(|filter| if self.producer.takes(filter) { Inexact } else { Unsupported }).collect())
+        Ok(filters.iter().map(|filter| self.producer.takes(filter)).collect())
     }
 
     async fn scan(

@@ -8,11 +8,15 @@ use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Result, internal_datafusion_err};
+use datafusion::common::{DFSchema, Result, internal_datafusion_err};
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::logical_expr::TableProviderFilterPushDown as Pushdown;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, TableSource};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::filter::batch_filter;
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead_sql_budget::execute;
 use keystead_sql_exec::budget::{self, size};
@@ -60,11 +64,12 @@ pub(crate) struct Recursion {
     state: SessionState,
 }
 
-/// Whether every value that fits the second type at all stays the same in it.
+/// Whether every value that fits the second type at all stays the same in it, or that is `DOUBLE`.
 fn is_kept(from: &SqlType, to: &SqlType) -> bool {
-    use SqlType::{Array, Date, Decimal, Double, Null, Row, Timestamp};
+    use SqlType::{Array, Date, Decimal, Double, Float, Null, Row, Timestamp};
     match (from, to) {
         (Null, _) | (Date, Timestamp(_)) => true,
+        (_, Float) => from == to,
         (Timestamp(from), Timestamp(to)) => from <= to,
         (Decimal(_, from), Decimal(_, to)) => from <= to,
         (Array(from), Array(to)) => is_kept(from, to),
@@ -103,11 +108,15 @@ impl Recursion {
                     ty.to_string().replace("TIMESTAMP", if mask.contains('1') { "TIMESTAMP_LTZ" } else { "TIMESTAMP" })
                 });
                 let cause = format!("column {number} of `{name}` starts as {first} and continues as {next}");
-                return refused(cause, "CAST both to one type");
+                return refused(cause, "give both one type, with CAST(value AS type) AS name");
             }
         }
         let (name, schema, max_rounds, state) = (name.into(), schema.clone(), stages.max_rounds, stages.state.clone());
         Ok(Recursion { name, schema, first, step, is_distinct, max_rounds, state })
+    }
+
+    fn condition(&self, filter: &Expr) -> Result<Arc<dyn PhysicalExpr>> {
+        self.state.create_physical_expr(unnormalize_col(filter.clone()), &DFSchema::try_from(Arc::clone(&self.schema))?)
     }
 
     /// A batch with the types of the result.
@@ -273,16 +282,27 @@ impl Producer for Recursion {
         format!("starts with\n  {first}\nand repeats, for at most {} rounds,\n  {step}", self.max_rounds.0)
     }
 
-    fn produce(self: Arc<Self>, columns: Vec<usize>, _: Vec<Expr>) -> Batches {
+    /// DataFusion's filter waits for a full batch, so a `LIMIT` behind it would not end an endless recursion.
+    fn takes(&self, filter: &Expr) -> Pushdown {
+        if self.condition(filter).is_ok() { Pushdown::Exact } else { Pushdown::Unsupported }
+    }
+
+    fn produce(self: Arc<Self>, columns: Vec<usize>, filters: Vec<Expr>) -> Batches {
+        let conditions = match filters.iter().map(|filter| self.condition(filter)).collect::<Result<Vec<_>>>() {
+            Ok(conditions) => conditions,
+            Err(error) => return stream::iter([Err(error)]).boxed(),
+        };
+        let wanted = move |batch: Result<RecordBatch>| {
+            Ok(conditions
+                .iter()
+                .try_fold(batch?, |rows, condition| batch_filter(&rows, condition))?
+                .project(&columns)?)
+        };
         let batches = |rounds| {
             stream::try_unfold(rounds, |mut rounds: Rounds| async {
                 Result::<_>::Ok(rounds.next().await?.map(|batch| (batch, rounds)))
             })
         };
-        stream::once(Rounds::start(self))
-            .map_ok(batches)
-            .try_flatten()
-            .map(move |it| Ok(it?.project(&columns)?))
-            .boxed()
+        stream::once(Rounds::start(self)).map_ok(batches).try_flatten().map(wanted).boxed()
     }
 }

@@ -26,10 +26,10 @@ pub fn is_graph_function(name: &str) -> bool {
     Algorithm::named(name).is_some()
 }
 
-/// Rewrites a tree, which `visit` walks. Returns whether it has a stage.
-pub fn mark(visit: impl FnOnce(&mut dyn VisitorMut<Break = Error>) -> Result<()>) -> Result<bool> {
+/// Rewrites a query. Returns whether it has a stage.
+pub fn mark(query: &mut Query) -> Result<bool> {
     let mut marks = Marks { has_stage: false };
-    visit(&mut marks).map(|()| marks.has_stage)
+    crate::visit::visit(query, &mut marks).map(|()| marks.has_stage)
 }
 
 struct Marks {

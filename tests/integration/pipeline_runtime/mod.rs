@@ -5,6 +5,7 @@ mod backups;
 mod deposed;
 mod errors;
 mod graphs;
+mod live_graph;
 mod moving_readers;
 mod peers;
 mod placement;

@@ -3,6 +3,8 @@
 pub mod lists;
 pub mod ordering;
 pub mod pools;
+pub mod postgres;
+pub mod scopes;
 pub mod shadowing;
 pub mod unnests;
 

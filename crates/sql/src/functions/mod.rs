@@ -8,7 +8,6 @@ pub mod declarations;
 mod interruptible;
 mod membership;
 mod planner;
-mod postgres;
 pub(crate) mod udf;
 pub(crate) mod zoned;
 
@@ -20,6 +19,7 @@ use crate::aggregates;
 use datafusion::execution::{SessionStateBuilder, SessionStateDefaults};
 use datafusion::logical_expr::registry::{ExtensionTypeRegistry, MemoryExtensionTypeRegistry};
 use datafusion::optimizer::analyzer::function_rewrite::ApplyFunctionRewrites;
+use keystead_sql_batch::corrections::postgres;
 use std::sync::Arc;
 
 /// A session with DataFusion's defaults, except for its file formats. Files are read by our connectors, and the linker

@@ -27,7 +27,6 @@ mod relations;
 mod resolve;
 mod rows;
 pub(crate) mod rules;
-mod scopes;
 mod settings;
 mod source;
 mod subqueries;
@@ -43,6 +42,7 @@ pub(crate) use errors::{carry, without_debug_output};
 pub use keystead_sql_exec::plan::explain;
 pub(crate) use named_windows::window_warnings;
 pub(crate) use passes::analyze_and_optimize;
+pub(crate) use settings::ON_ERROR;
 pub use settings::Settings;
 pub(crate) use workers::process::IMPLICIT;
 
@@ -56,6 +56,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use environment::Environment;
+use keystead_sql_batch::corrections::scopes;
 use keystead_sql_exec::data::instants;
 use keystead_sql_exec::functions::zones::{Zone, typing};
 use keystead_sql_exec::plan::zones;
@@ -222,6 +223,8 @@ pub fn tables_read(query: &Query, catalog: &Catalog) -> Result<Vec<Vec<String>>>
 #[derive(Default)]
 pub(crate) struct Reads {
     pub(crate) tables: Vec<Vec<String>>,
+    /// The query, and those of the views.
+    pub(crate) queries: Vec<Query>,
     pub(crate) has_process: bool,
     /// See [`Query::has_stage`].
     pub(crate) has_stage: bool,
@@ -240,6 +243,7 @@ pub(crate) fn reads(query: &Query, catalog: &Catalog) -> Result<Reads> {
                         _ => reads.tables.push(name),
                     }
                 }
+                reads.queries.push(query);
             }
         }
         Ok(reads)

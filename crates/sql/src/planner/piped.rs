@@ -5,6 +5,7 @@ use super::environment::Environment;
 use super::errors::explain_error;
 use super::lower::Graph;
 use super::resolve::Resolver;
+use super::subqueries::has_subquery;
 use super::{Parameter, Settings, Tables, optimize};
 use crate::catalog::Catalog;
 use crate::expr::from_datafusion;
@@ -35,7 +36,7 @@ fn unordered(plan: &LogicalPlan) -> &LogicalPlan {
     let mut below = plan;
     loop {
         below = match below {
-            LogicalPlan::Sort(sort) => return &sort.input,
+            LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| has_subquery(&key.expr)) => return &sort.input,
             LogicalPlan::Limit(limit) => &limit.input,
             LogicalPlan::SubqueryAlias(alias) => &alias.input,
             LogicalPlan::Projection(projection) if projection.expr.iter().all(is_column) => &projection.input,
@@ -100,7 +101,7 @@ impl Piped {
         let rows = rows.and_then(|rows| rows.project(values)?.build()).map_err(explain_error)?;
         let attempt = |is_second_try| {
             let mut graph = Graph::new(&self.functions, false);
-            graph.is_second_try = is_second_try;
+            (graph.is_batch, graph.is_second_try) = (true, is_second_try);
             let last = graph.lower_query(&optimize::optimize(rows.clone(), false)?)?;
             graph.add_sink(Op::Collect, last, graph.columns(last).to_vec());
             let mut plan = self.settings.plan(graph.finish()?);

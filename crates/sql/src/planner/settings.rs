@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const STATE_TTL: &str = "table.exec.state.ttl";
 const IDLE_TIMEOUT: &str = "table.exec.source.idle-timeout";
 const CDC_DUPLICATES: &str = "table.exec.source.cdc-events-duplicate";
-const ON_ERROR: &str = "pipeline.on-error";
+pub(crate) const ON_ERROR: &str = "pipeline.on-error";
 const NAME: &str = "pipeline.name";
 const TIME_ZONE: &str = "table.local-time-zone";
 const MODE: &str = "execution.runtime-mode";

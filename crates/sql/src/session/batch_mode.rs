@@ -11,13 +11,13 @@ use crate::catalog::databases::key_of;
 use crate::catalog::{Entry, TableEntry};
 use crate::data::{Column, SqlType};
 use crate::planner::piped::Piped;
-use crate::planner::{self, Parameter, Tables};
+use crate::planner::{self, Parameter, Reads, Tables};
 use crate::syntax::{Insert, Query, Statement, Write, on_large_stack, quoted};
 use crate::tables::Table;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::error::DataFusionError;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown as Pushdown};
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead_sql_batch::{Batches, Producer, RunGraph, batch_of, graph_job, spooled};
 use keystead_sql_exec::batch::piped::events;
@@ -25,7 +25,9 @@ use keystead_sql_exec::budget::{self, size};
 use keystead_sql_exec::data::instants;
 use keystead_sql_exec::plan::zones;
 use keystead_sql_exec::tables::feed;
-use keystead_stream::{ErrorKind, ErrorPolicy};
+use keystead_stream::ErrorKind;
+use keystead_stream::engine::windows::Zone;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The table from which the pipeline of an `INSERT` reads the query's rows.
@@ -43,7 +45,8 @@ impl Pipeline {
         // The query applies its filters anyway.
         let plan = self.piped.plan(columns, filters);
         let plan = plan.or_else(|error| if filters.is_empty() { Err(error) } else { self.piped.plan(columns, &[]) })?;
-        self.session.shared.host.permit(plan, |table| self.objects.is_stored(table))
+        let host = &self.session.shared.host;
+        host.permit(plan, |table| self.objects.is_stored(table))?.for_batch(host)
     }
 }
 
@@ -52,8 +55,8 @@ impl Producer for Pipeline {
         "is read through a pipeline".to_owned()
     }
 
-    fn takes(&self, filter: &Expr) -> bool {
-        self.piped.takes(filter)
+    fn takes(&self, filter: &Expr) -> Pushdown {
+        if self.piped.takes(filter) { Pushdown::Inexact } else { Pushdown::Unsupported }
     }
 
     fn produce(self: Arc<Self>, columns: Vec<usize>, filters: Vec<Expr>) -> Batches {
@@ -73,6 +76,17 @@ impl Producer for Pipeline {
     }
 }
 
+/// Whether a query names a connector's column with the processing time. Only a pipeline orders equal ones by arrival.
+fn orders_by_arrival(reads: &Reads, objects: &Objects) -> bool {
+    let is_clock = |sql: &String| sql.to_uppercase().contains("PROCTIME");
+    let is_named = |(column, computed): &(Column, Option<String>)| {
+        computed.as_ref().is_some_and(is_clock)
+            && reads.queries.iter().any(|it| it.has_word(&column.name.to_uppercase()))
+    };
+    let mut entries = reads.tables.iter().filter_map(|name| objects.catalog.resolve(name)).filter(|it| is_streamed(it));
+    entries.any(|entry| matches!(entry, Entry::Table(table) if table.columns.iter().any(is_named)))
+}
+
 impl Session {
     /// Whether a query reads its input once, whatever that is.
     pub(super) fn runs_once(&self, query: &Query, objects: &Objects) -> Result<bool> {
@@ -87,9 +101,14 @@ impl Session {
         Ok(is_streaming(query, &objects.catalog)? && !self.state.planning()?.is_batch())
     }
 
-    fn check_upgraded(&self) -> Result<()> {
-        let lacking = "batch queries that read or write connectors' tables";
-        if self.shared.host.has_older_peers() { Err(super::objects::older_peers_lack(lacking)) } else { Ok(()) }
+    /// The session that plans a batch query's pipelines. They stop at an error, as the rest of the query does.
+    fn for_pipelines(&self) -> Result<Session> {
+        if self.shared.host.has_older_peers() {
+            return Err(super::objects::older_peers_lack("batch queries that read or write connectors' tables"));
+        }
+        let mut state = self.state.clone();
+        state.reset(Some(planner::ON_ERROR));
+        Ok(Session::new(self.shared.clone(), state))
     }
 
     /// Plans a query for a pipeline, and checks the roles that it needs.
@@ -99,10 +118,10 @@ impl Session {
         objects: &Arc<Objects>,
         parameters: &[Parameter],
     ) -> Result<(Arc<Piped>, Arc<dyn TableProvider>)> {
-        self.check_upgraded()?;
+        let session = self.for_pipelines()?;
         let piped =
-            Arc::new(Piped::new(query, &objects.catalog, self.state.planning()?, &objects.functions, parameters)?);
-        let (session, schema) = (Session::new(self.shared.clone(), self.state.clone()), piped.schema());
+            Arc::new(Piped::new(query, &objects.catalog, session.state.planning()?, &objects.functions, parameters)?);
+        let schema = piped.schema();
         let pipeline = Pipeline { session, objects: objects.clone(), piped: piped.clone() };
         pipeline.plan(&Vec::from_iter(0..schema.fields().len()), &[])?;
         Ok((piped, keystead_sql_batch::table(schema, Arc::new(pipeline))))
@@ -142,23 +161,39 @@ impl Session {
             batch.resolved = Some(batch.resolve(query, parameters)?);
             Ok(batch)
         });
-        let error = match resolved {
-            Err(error) if error.kind == ErrorKind::Invalid && self.state.planning()?.is_batch() => error,
-            other => return other,
-        };
+        if !self.state.planning()?.is_batch() || resolved.as_ref().is_err_and(|error| error.kind != ErrorKind::Invalid)
+        {
+            return resolved;
+        }
+        let reads = planner::reads(query, &objects.catalog)?;
+        if reads.has_stage || resolved.is_ok() && !orders_by_arrival(&reads, objects) {
+            return resolved;
+        }
         let whole = async {
             let streams = self.with_streams(&Statement::Query(query.clone()), Arc::new(objects.clone())).await?;
             let (piped, table) = self.pipeline(query, &Arc::new(streams), parameters)?;
-            let mut batch =
-                Batch::prepare(&self.shared, &on_large_stack(|| Query::parse("SELECT 1"))?, objects, Tables::new())
-                    .await?;
+            let nothing = on_large_stack(|| Query::parse("SELECT 1"))?;
+            let mut batch = Batch::prepare(&self.shared, &nothing, objects, Tables::new()).await?;
             batch.resolved = Some(piped.around(table)?);
             Ok(batch)
         };
-        let needs_pipeline = query.passes_table()
-            || query.all_options().next().is_some()
-            || STREAMING_WORDS.iter().any(|word| query.has_word(word)) && !query.has_stage();
-        Box::pin(whole).await.map_err(|own| if needs_pipeline { own } else { error })
+        let needs_pipeline = |it: &Query| {
+            it.passes_table()
+                || it.all_options().next().is_some()
+                || STREAMING_WORDS.iter().any(|word| it.has_word(word))
+        };
+        let other = resolved.err().filter(|_| !reads.queries.iter().any(needs_pipeline));
+        Box::pin(whole).await.map_err(|own| other.unwrap_or(own))
+    }
+
+    /// The options that say which of the columns that store a batch query's result are `TIMESTAMP_LTZ`.
+    pub(super) async fn zoned_columns(&self, query: &Query, objects: &Objects) -> Result<BTreeMap<String, String>> {
+        // Types are the same in all zones but UTC.
+        let mut objects = objects.clone();
+        objects.functions = objects.functions.in_zone(Some(Zone::fixed(60)));
+        let plan = self.batch(query, &objects, &[]).await?.optimized(query, &[])?;
+        let fields = plan.schema().fields().iter().map(|field| (field.name(), field.data_type()));
+        Ok(fields.filter_map(|(name, ty)| zones::column_option(name, ty.is_nested(), &instants::mask(ty))).collect())
     }
 
     /// The inserts of a statement, if they are batch queries.
@@ -207,7 +242,7 @@ impl Session {
                     pipeline.feed(feed::SOURCE, rows.map(|batch| Ok(events(&batch?)?))).await?;
                     pipeline.complete().await?;
                     done.is_piped = true;
-                    Some(count).filter(|_| writer.on_error == ErrorPolicy::Stop)
+                    Some(count)
                 }
             };
             done.count = done.count.zip(count).map(|(before, more)| before + more);
@@ -217,7 +252,6 @@ impl Session {
 
     /// The pipeline that casts and writes rows as a streaming `INSERT` does.
     fn plan_writer(&self, insert: &Insert, rows: &Schema, objects: &Objects) -> Result<Permitted> {
-        self.check_upgraded()?;
         let (mut columns, mut options) = (Vec::new(), vec![("connector".to_owned(), feed::CONNECTOR.to_owned())]);
         for (at, ty) in rows.fields().iter().map(|field| field.data_type()).enumerate() {
             options.extend(zones::column_option(&format!("c{at}"), ty.is_nested(), &instants::mask(ty)));
@@ -229,6 +263,8 @@ impl Session {
             (objects.clone(), on_large_stack(|| Query::parse(&format!("SELECT * FROM `{FED}`")))?);
         objects.catalog.entries.insert(FED.to_owned(), Entry::Table(TableEntry::of_stored(table)));
         query.parameters = insert.query.parameters;
-        self.plan(&Statement::Insert(vec![Insert { query, ..insert.clone() }]), &objects, &[])
+        self.for_pipelines()?
+            .plan(&Statement::Insert(vec![Insert { query, ..insert.clone() }]), &objects, &[])?
+            .for_batch(&self.shared.host)
     }
 }

@@ -20,7 +20,6 @@ mod table;
 mod tests;
 mod translate;
 mod types;
-mod visit;
 mod writes;
 
 pub(crate) use alter::{Alteration, Change, Place};
@@ -28,6 +27,7 @@ pub(crate) use catalog::{CatalogStatement, Listing, Pattern};
 pub(crate) use dialect::ALTERNATIVES;
 pub(crate) use functions::FunctionStatement;
 pub(crate) use indexes::IndexStatement;
+pub(crate) use keystead_sql_batch::visit::{visit, visit_expressions};
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
 pub(crate) use lookup::{Lookup, column_name};
@@ -42,7 +42,6 @@ pub use table::TableSyntax;
 pub(crate) use table::{ColumnKind, Feature, Inherit, MAX_COLUMNS};
 pub(crate) use translate::{INPUT, KEYS, ORDER, WITHIN};
 pub(crate) use types::parse_type;
-pub(crate) use visit::{visit, visit_expressions};
 pub use writes::GridStatement;
 pub(crate) use writes::{Copy, Grid, Subscribe, Verb, Write};
 

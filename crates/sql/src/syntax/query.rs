@@ -74,7 +74,7 @@ impl Query {
         check_depth(lexemes)?;
         let translated = translate(lexemes, anonymous)?;
         let mut tree = parse_tree(&translated.tokens, last.span.end)?;
-        let has_stage = keystead_sql_batch::mark(|marks| super::visit(&mut tree, marks))?;
+        let has_stage = keystead_sql_batch::mark(&mut tree)?;
         let (mut words, mut options) = (BTreeMap::new(), BTreeMap::new());
         for lexeme in lexemes {
             if let Token::Word(word) = &lexeme.token {

@@ -43,6 +43,14 @@ async fn a_query_gives_only_final_rows_in_any_order() {
         ("item FROM sales WHERE pieces > 1 AND item LIKE '%u%' ORDER BY pieces DESC", "cup, mug, mug"),
         ("COUNT(*) FROM sales", "4"),
         (
+            "COUNT(*), MAX(pieces) FROM TUMBLE(TABLE sales, DESCRIPTOR(ts), INTERVAL '1' HOUR) WHERE pieces > 9",
+            "0 null",
+        ),
+        (
+            "pieces FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY item ORDER BY seen DESC) n FROM sales) WHERE n = 1 ORDER BY 1",
+            "1, 4, 5",
+        ),
+        (
             "item, pieces * cents FROM sales LEFT JOIN prices USING (item) ORDER BY pieces",
             "pot 900, mug 600, mug 1200, cup null",
         ),
@@ -68,6 +76,15 @@ async fn a_query_gives_only_final_rows_in_any_order() {
     ] {
         assert_eq!(shown(&client, &format!("{BATCH} SELECT {query}")).await, expected, "{query}");
     }
+    let lenient = "SET 'pipeline.on-error' = 'dead-letter'; SELECT item FROM sales WHERE 10 / (pieces - 1) > 0";
+    assert!(refusal(&client, &format!("{BATCH} {lenient}")).await.contains("by zero"));
+    let windows = "TUMBLE(TABLE sales, DESCRIPTOR(ts), INTERVAL '1' HOUR)";
+    let sorted = refusal(
+        &client,
+        &format!("{BATCH} SELECT item FROM {windows} ORDER BY pieces + (SELECT MAX(pieces) FROM sales)"),
+    )
+    .await;
+    assert!(sorted.contains("subquery"), "{sorted}");
     let endless = refusal(&client, &format!("{BATCH} {TICKS} SELECT COUNT(*) FROM ticks")).await;
     assert!(endless.contains("that of `ticks` does not"), "{endless}");
     let view = refusal(&client, &format!("{BATCH} CREATE MATERIALIZED VIEW v AS SELECT item FROM sales")).await;
@@ -101,6 +118,19 @@ async fn an_insert_writes_final_rows_in_order_and_returns_when_they_are_there() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_query_neither_commits_a_transaction_nor_misses_its_writes() {
+    let ((_grid, client), dir) = (one_peer(|builder| builder).await, tempfile::tempdir().unwrap());
+    let map = "CREATE TABLE seen (item STRING PRIMARY KEY NOT ENFORCED) WITH ('connector' = 'keystead')";
+    run(&client, &format!("{}; {map}", sales(dir.path()))).await;
+    run(&client, &format!("{BATCH} BEGIN; INSERT INTO seen VALUES ('mug'); SELECT COUNT(*) FROM sales; ROLLBACK"))
+        .await;
+    assert_eq!(shown(&client, "SELECT COUNT(*) FROM seen").await, "0");
+    let join = "SELECT COUNT(*) FROM prices JOIN TUMBLE(TABLE sales, DESCRIPTOR(ts), INTERVAL '1' HOUR) USING (item)";
+    let error = refusal(&client, &format!("{BATCH} BEGIN; INSERT INTO prices VALUES ('cup', 1); {join}; COMMIT")).await;
+    assert!(error.contains("cannot see the transaction's writes"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn instants_stay_apart_when_the_clocks_go_back() {
     let ((_grid, client), dir) = (one_peer(|builder| builder).await, tempfile::tempdir().unwrap());
     let table = format!(
@@ -115,6 +145,8 @@ async fn instants_stay_apart_when_the_clocks_go_back() {
         "2025-10-26 02:30:00.000, 2025-10-26 02:30:00.000"
     );
     assert_eq!(shown(&client, &format!("{BATCH} SELECT HOUR(t) FROM times ORDER BY t")).await, "0, 1");
+    run(&client, &format!("{zone} CREATE TABLE kept AS WITH RECURSIVE r AS (SELECT t FROM times UNION SELECT t FROM r) SELECT * FROM r")).await;
+    assert_eq!(shown(&client, "SELECT HOUR(t) FROM kept ORDER BY t").await, "0, 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

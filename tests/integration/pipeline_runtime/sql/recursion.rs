@@ -1,4 +1,5 @@
-//! `WITH RECURSIVE`. The answers are those of PostgreSQL.
+//! `WITH RECURSIVE`. The rows are those of PostgreSQL, which refuses a recursive name in a subquery. It accepts a
+//! name before its definition, and the columns of an outer query.
 
 use super::{one_peer, refusal, rows, run};
 use keystead::Client;

@@ -26,6 +26,19 @@ WITH RECURSIVE t(n, a) AS (SELECT 1, CAST(NULL AS INT ARRAY) UNION ALL SELECT n 
 SELECT a FROM t ORDER BY n
 -- null, [1,1], [2,1,1,null]
 
+WITH RECURSIVE t(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM t) SELECT n FROM t WHERE n % 3 = 0 LIMIT 2
+-- 3, 6
+
+WITH RECURSIVE t AS (SELECT id, name, NULL AS above FROM staff WHERE id = 3
+  UNION ALL SELECT s.id, s.name, t.name FROM staff s JOIN t ON boss = t.id) SELECT above FROM t ORDER BY id
+-- null, cy, di
+
+WITH RECURSIVE t(a) AS (SELECT ARRAY['a'] UNION SELECT a || '{b,c}' FROM t) SELECT * FROM t
+-- error: || cannot be applied
+
+WITH RECURSIVE t(n) AS (SELECT CAST(0 AS FLOAT) UNION SELECT 16777217 FROM t) SELECT * FROM t
+-- error: starts as FLOAT
+
 WITH RECURSIVE up(id) AS (SELECT 4 UNION ALL SELECT boss FROM staff JOIN up ON staff.id = up.id)
 SELECT COUNT(*), COUNT(id), SUM(CASE WHEN id IS NULL THEN 1 ELSE 0 END) FROM up
 -- 4 3 1

@@ -14,6 +14,7 @@ pub(in crate::functions) fn bind(site: &Site<'_>) -> Option<Result<Bound>> {
     };
     // Flink writes other types differently.
     let prints_alike = |ty: &SqlType| ty.is_integer() || matches!(ty, Decimal(..) | Date);
+    let is_array_text = |at| matches!(site.constant(at), Some(Value::Text(text)) if text.starts_with('{'));
     let is_hex = || matches!(site.constant(1), Some(Value::Text(name)) if name.eq_ignore_ascii_case("hex"));
     Some(Ok(match (site.name, &site.types[..]) {
         ("+", [Date, days]) if days.is_integer() => integers(Add, [Date, BigInt], Date),
@@ -26,7 +27,10 @@ pub(in crate::functions) fn bind(site: &Site<'_>) -> Option<Result<Bound>> {
         ("||", [Text, other] | [other, Text]) if prints_alike(other) => Bound::new(vec![Text, Text], Text, |a| {
             check_length(a.text(0).len() + a.text(1).len()).map(|()| Value::Text([a.text(0), a.text(1)].concat()))
         }),
-        ("||", [Array(_), _] | [_, Array(_)]) => return concat_arrays(&site.types).map(Ok),
+        // PostgreSQL would read such a constant as an array.
+        ("||", [Array(_), _] | [_, Array(_)]) if !(0..2).any(is_array_text) => {
+            return concat_arrays(&site.types).map(Ok);
+        }
         ("to_timestamp", [seconds]) if seconds.is_numeric() => Bound::new(vec![Decimal(38, 6)], Timestamp(6), |a| {
             i64::try_from(a.digits(0)).map(Value::Int).map_err(|_| overflow(&Timestamp(6)))
         }),

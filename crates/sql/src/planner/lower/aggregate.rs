@@ -92,7 +92,7 @@ impl Graph {
 
     /// The result has the keys, then the aggregates.
     pub(super) fn group(&mut self, input: &Rel, keys: &[usize], mut aggregates: Vec<Aggregate>) -> Rel {
-        let seeded = (keys.is_empty() && !aggregates.is_empty() && self.follows_grid(input.node))
+        let seeded = (keys.is_empty() && !aggregates.is_empty() && self.needs_seed(input.node))
             .then(|| self.seeded(input, &mut aggregates));
         let input = seeded.as_ref().unwrap_or(input);
         let window = input.window(keys);

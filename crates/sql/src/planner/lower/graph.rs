@@ -66,6 +66,8 @@ pub(in crate::planner) struct Graph {
     pub(super) nodes: Vec<Node>,
     /// The chains of `OVER` frames in the saved plan that this one continues.
     pub(in crate::planner) frames: Vec<Vec<Frame>>,
+    /// Whether it is part of a batch query.
+    pub(in crate::planner) is_batch: bool,
     /// Whether comparisons with `NOW()` change as time passes.
     pub(in crate::planner) follows_clock: bool,
     /// Whether it also uses the operators that would change the plans, and so the state, of statements that can do
@@ -83,6 +85,7 @@ impl Graph {
             functions: functions.clone(),
             nodes: Vec::new(),
             frames: Vec::new(),
+            is_batch: false,
             follows_clock: false,
             is_second_try: false,
             draws: (!has_first_rules).then(Draws::new),

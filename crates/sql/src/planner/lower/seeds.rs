@@ -1,4 +1,4 @@
-//! Gives an aggregation without keys a result while its tables of the grid are empty, as a batch query has.
+//! Gives an aggregation without keys a result while its tables of the grid are empty, and in a batch query.
 
 use super::graph::{Graph, Operands, Rel};
 use crate::data::{Column, SqlType, Value};
@@ -28,7 +28,11 @@ fn uses(expr: &Expr, counts: &[bool]) -> bool {
 }
 
 impl Graph {
-    pub(super) fn follows_grid(&self, node: usize) -> bool {
+    pub(super) fn needs_seed(&self, node: usize) -> bool {
+        self.is_batch || self.follows_grid(node)
+    }
+
+    fn follows_grid(&self, node: usize) -> bool {
         let mut follows = Vec::new();
         for node in &self.nodes[..=node] {
             let is_map = matches!(&node.op, Op::Scan(scan) if managed::is_map(&scan.table));
@@ -59,7 +63,7 @@ impl Graph {
             let types: Vec<SqlType> = inputs.clone().flat_map(|input| self.types(*input)).collect();
             let input: Vec<bool> = inputs.flat_map(|input| counts[*input].clone()).collect();
             let is_seeded =
-                matches!(&self.nodes[at].op, Op::Group(group) if group.keys.is_empty()) && self.follows_grid(at);
+                matches!(&self.nodes[at].op, Op::Group(group) if group.keys.is_empty()) && self.needs_seed(at);
             let width = self.nodes[at].columns.len();
             let mut own = match &mut self.nodes[at].op {
                 Op::Group(group) => {

@@ -154,7 +154,12 @@ impl Normalizer<'_> {
             match body {
                 SetExpr::SetOperation { left, right, .. } => bodies.extend([&**left, &**right]),
                 SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::Values(_) => {}
-                _ => return Err(invalid("expected SELECT or VALUES")),
+                _ => {
+                    return Err(refuse(
+                        "expected SELECT or VALUES",
+                        "to write rows, put WITH into the statement's query or subquery",
+                    ));
+                }
             }
         }
         Ok(())

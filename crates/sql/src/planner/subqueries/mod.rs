@@ -73,7 +73,7 @@ fn has(expr: &Expr, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
     expr.exists(|part| Ok(is_wanted(part))).unwrap_or(true)
 }
 
-fn has_subquery(expr: &Expr) -> bool {
+pub(super) fn has_subquery(expr: &Expr) -> bool {
     has(expr, &|part| subquery_of(part).is_some())
 }
 

@@ -68,6 +68,9 @@ impl Session {
         // If only a batch query can read its tables, the columns get local times.
         let mut zoned =
             planner::zoned_columns(query, &selected, &streams.catalog, &streams.functions).unwrap_or_default();
+        if zoned.is_empty() && planner::reads(query, &before.catalog)?.has_stage {
+            zoned = self.zoned_columns(query, &before).await.unwrap_or_default();
+        }
         let columns = Vec::from_iter(selected.iter().map(|column| Name { text: column.name.clone(), ..name.clone() }));
         // If another session creates the table now, this one must neither fill nor drop it.
         let mut create = Create { if_not_exists: false, ..create.clone() };

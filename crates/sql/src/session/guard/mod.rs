@@ -35,6 +35,8 @@ pub(super) struct Permitted {
     pub(super) run: Option<u32>,
     /// Whether it has the rules of 0.1.1 for the sake of a peer or a running job.
     pub(super) is_downgraded: bool,
+    /// Whether it is part of a batch query, which leaves an open transaction as it is.
+    is_batch: bool,
 }
 
 /// An entry of the audit log, written when it is dropped.
@@ -114,7 +116,7 @@ impl Guard {
     /// `is_stored` says whether an external table is one of the catalogue's, unchanged.
     pub(super) fn permit(&self, plan: Plan, is_stored: impl Fn(&Table) -> bool) -> Result<Permitted> {
         let needs = access::of_plan(&plan, is_stored)?;
-        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None, is_downgraded: false })
+        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None, is_downgraded: false, is_batch: false })
     }
 
     /// Runs an administrative action and records it, also if its statement is cancelled.

@@ -3,7 +3,7 @@
 use super::{Guard, Permitted};
 use crate::dataflow::RESULT;
 use crate::session::access::{Need, Resource, Role};
-use crate::session::{Lease, Result, job};
+use crate::session::{Error, Lease, Result, job};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
@@ -22,6 +22,18 @@ pub(in crate::session) struct Temporary {
     lease: Lease,
 }
 
+impl Permitted {
+    /// The plan as part of a batch query.
+    pub(in crate::session) fn for_batch(self, guard: &Guard) -> Result<Permitted> {
+        let uses_maps = self.needs.iter().any(|(_, resource)| matches!(resource, Resource::Map(_)));
+        if uses_maps && guard.transaction.as_ref().is_some_and(|transaction| transaction.has_writes()) {
+            let cause = "this query runs as a pipeline, which cannot see the transaction's writes";
+            return Err(Error::invalid(cause, "COMMIT first"));
+        }
+        Ok(Permitted { is_batch: true, ..self })
+    }
+}
+
 impl Guard {
     fn temporary(&self, sink: &'static str, needs: Vec<Need>) -> Result<Temporary> {
         self.check_all(&needs)?;
@@ -31,7 +43,9 @@ impl Guard {
 
     pub(in crate::session) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
         let pipeline = self.temporary(RESULT, plan.needs.clone())?;
-        self.before_job().await?;
+        if !plan.is_batch {
+            self.before_job().await?;
+        }
         self.host.launch(&pipeline.name, job::arguments(plan, Some(&pipeline.lease.owner))?).await.map(|()| pipeline)
     }
 

@@ -3,7 +3,7 @@
 //! Without an alias, the tables inside it stay visible and hide those of an outer query. Its columns also lose to the
 //! select list's aliases in `HAVING` and `QUALIFY`. Other subqueries get none, since queries may name those tables.
 
-use crate::syntax::{visit, visit_expressions};
+use crate::visit::{visit, visit_expressions};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, VisitMut, VisitorMut,
 };
@@ -11,13 +11,13 @@ use keystead_stream::{Error, Result};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Continue};
 
-pub(super) fn name_subqueries(tree: &mut impl VisitMut) -> Result<()> {
+pub fn name_subqueries(tree: &mut impl VisitMut) -> Result<()> {
     visit(tree, &mut Scopes::default())
 }
 
 /// Removes the parentheses in `(SELECT ...) ORDER BY key`, which would hide the select's tables from the key. They stay
 /// around a select with an order or a limit of its own.
-pub(super) fn show_tables_to_order(query: &mut Query) {
+pub fn show_tables_to_order(query: &mut Query) {
     while let (SetExpr::Query(inner), Some(_)) = (&mut *query.body, &query.order_by)
         && matches!(**inner, Query { order_by: None, limit_clause: None, .. })
         && (query.with.is_none() || inner.with.is_none())
@@ -117,7 +117,7 @@ fn filters_by_alias(select: &mut Select) -> bool {
 }
 
 /// The tables that a select can name.
-pub(super) fn factors(from: &mut [TableWithJoins]) -> Vec<&mut TableFactor> {
+pub fn factors(from: &mut [TableWithJoins]) -> Vec<&mut TableFactor> {
     let mut all = Vec::new();
     for TableWithJoins { relation, joins } in from {
         for factor in std::iter::once(relation).chain(joins.iter_mut().map(|join| &mut join.relation)) {
@@ -139,7 +139,7 @@ fn name_of(factor: &mut TableFactor) -> Option<String> {
     }
 }
 
-pub(super) fn alias_mut(factor: &mut TableFactor) -> Option<&mut Option<TableAlias>> {
+pub fn alias_mut(factor: &mut TableFactor) -> Option<&mut Option<TableAlias>> {
     match factor {
         TableFactor::Table { alias, .. }
         | TableFactor::Derived { alias, .. }

@@ -1,8 +1,5 @@
 //! Corrects the functions of DataFusion that have PostgreSQL's name and another meaning.
 
-use crate::data::SqlType;
-use crate::data::calendar::{DAY, HOUR, MILLISECOND, MINUTE, SECOND};
-use crate::data::cells::convert;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::kernels::cast_utils::IntervalUnit;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
@@ -11,11 +8,14 @@ use datafusion::functions_nested::replace::array_replace_all_udf;
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
+use keystead_sql_exec::data::SqlType;
+use keystead_sql_exec::data::calendar::{DAY, HOUR, MILLISECOND, MINUTE, SECOND};
+use keystead_sql_exec::data::cells::convert;
 use keystead_sql_exec::functions::postgres;
 use keystead_stream::Result;
 use std::sync::Arc;
 
-pub(super) fn correct(functions: &mut Vec<Arc<ScalarUDF>>) {
+pub fn correct(functions: &mut Vec<Arc<ScalarUDF>>) {
     for function in functions.iter_mut().filter(|each| matches!(each.name(), "to_char" | "date_part" | "regexp_match"))
     {
         *function = Arc::new(ScalarUDF::new_from_impl(Corrected(function.clone())));
@@ -26,7 +26,7 @@ pub(super) fn correct(functions: &mut Vec<Arc<ScalarUDF>>) {
 }
 
 /// The function with a search that a cancellation ends.
-pub(super) fn interruptible_regexp_like() -> Arc<ScalarUDF> {
+pub fn interruptible_regexp_like() -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Corrected(datafusion::functions::regex::regexp_like())))
 }
 

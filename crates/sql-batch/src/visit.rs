@@ -9,12 +9,12 @@ use keystead_stream::{Error, Result};
 use std::ops::ControlFlow;
 
 /// Lets a visitor change a tree, up to its first error.
-pub(crate) fn visit(tree: &mut impl VisitMut, visitor: &mut dyn VisitorMut<Break = Error>) -> Result<()> {
+pub fn visit(tree: &mut impl VisitMut, visitor: &mut dyn VisitorMut<Break = Error>) -> Result<()> {
     tree.visit(&mut Erased(visitor)).break_value().map_or(Ok(()), Err)
 }
 
 /// Calls `each` for every expression, after the expressions inside it.
-pub(crate) fn visit_expressions(tree: &mut Expr, each: &mut dyn FnMut(&mut Expr) -> ControlFlow<Error>) -> Result<()> {
+pub fn visit_expressions(tree: &mut Expr, each: &mut dyn FnMut(&mut Expr) -> ControlFlow<Error>) -> Result<()> {
     visit(tree, &mut Expressions(each))
 }
 

@@ -1,6 +1,6 @@
 //! The graph algorithms as table functions. A call pushes the rows of its query to a pipeline, and reads the result.
 
-use crate::producer::{Batches, Producer, batch_of};
+use crate::producer::{Batches, Producer, batch_of, shown};
 use crate::{Stages, carry, refuse};
 use bytes::Bytes;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
@@ -137,7 +137,7 @@ impl Job {
 
 impl Producer for Job {
     fn describe(&self) -> String {
-        let edges = self.edges.display_indent().to_string().replace('\n', "\n  ");
+        let edges = shown(&self.edges);
         format!("runs {} as a pipeline, on the edges of\n  {edges}", self.call.arguments.algorithm.name())
     }
 

@@ -6,9 +6,10 @@ use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
@@ -46,6 +47,19 @@ pub(crate) fn producer_of(scan: &TableScan) -> Option<Arc<dyn Producer>> {
 /// See [`Producer::describe`].
 pub fn description(scan: &TableScan) -> Option<String> {
     producer_of(scan).map(|producer| producer.describe())
+}
+
+/// A plan that a producer runs, indented, with the descriptions of the producers in it.
+pub(crate) fn shown(plan: &LogicalPlan) -> String {
+    let mut text = plan.display_indent().to_string();
+    // The walk fails only if the callback does.
+    let _ = plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            text.extend(description(scan).map(|how| format!("\n{}: {how}", scan.table_name)));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    text.replace('\n', "\n  ")
 }
 
 /// Rows as a batch whose timestamps are instants where the schema says so.

@@ -2,7 +2,7 @@
 //!
 //! DataFusion's own operator has no limit, and would need a plan that can run twice.
 
-use crate::producer::{Batches, Producer, batch_of, producer_of};
+use crate::producer::{Batches, Producer, batch_of, producer_of, shown};
 use crate::{Stages, carry, refused};
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
@@ -277,8 +277,7 @@ impl Rounds {
 
 impl Producer for Recursion {
     fn describe(&self) -> String {
-        let [first, step] =
-            [&self.first, &self.step].map(|plan| plan.display_indent().to_string().replace('\n', "\n  "));
+        let [first, step] = [&self.first, &self.step].map(shown);
         format!("starts with\n  {first}\nand repeats, for at most {} rounds,\n  {step}", self.max_rounds.0)
     }
 

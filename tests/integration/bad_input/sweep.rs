@@ -54,6 +54,7 @@ const COMMANDS: &[&[&str]] = &[
     &["app", "rollback"],
     &["app", "remove"],
     &["bench", "--ops", "20"],
+    &["graph", "degrees", "--blocks", "1", "--map"],
     &["pipeline", "run"],
     &["pipeline", "list"],
     &["pipeline", "show"],

@@ -144,20 +144,26 @@ function pollIndexes(name, signal) {
 }
 
 /**
- * Nothing for a view over a connector: batch mode refuses to launch the pipeline that would read it.
+ * Nothing for a view that needs a pipeline, such as one over a connector. Its plan says so, or its input never ends.
  * @param {string} name
  * @param {AbortSignal} signal
  */
 async function firstRows(name, signal) {
-  const script = ["SET 'execution.runtime-mode' = 'batch'", `SELECT * FROM ${quoted(name)} LIMIT ${PREVIEW_ROWS}`];
-  let last = null;
-  try {
-    for await (const answer of answers(script, signal)) last = answer;
+  const query = `SELECT * FROM ${quoted(name)} LIMIT ${PREVIEW_ROWS}`;
+  /** @param {string} statement */
+  async function inBatchMode(statement) {
+    let last = null;
+    for await (const answer of answers(["SET 'execution.runtime-mode' = 'batch'", statement], signal)) last = answer;
     return last;
+  }
+  try {
+    const plan = await inBatchMode(`EXPLAIN ${query}`);
+    if (plan?.rows.some(([line]) => /(through|as) a pipeline/.test(line ?? ""))) return null;
   } catch (error) {
-    if (ApiError.from(error).failure.what.startsWith("in batch mode")) return null;
+    if (/needs input that ends|read or write connectors' tables/.test(ApiError.from(error).failure.what)) return null;
     throw error;
   }
+  return inBatchMode(query);
 }
 
 function streamed() {

@@ -363,6 +363,14 @@ def tables_show_their_rows_and_lineage(t: Tour) -> None:
     t.open("Tables", "tocks")
     t.button("Run its query").click()
     expect(t.region("Preview")).to_contain_text("not stored in the grid")
+    t.sql("""
+        CREATE TABLE few (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '3');
+        CREATE VIEW reached AS WITH RECURSIVE r AS (SELECT n FROM few UNION SELECT n FROM r) SELECT * FROM r
+    """)
+    t.open("Tables", "reached")
+    t.button("Run its query").click()
+    expect(t.region("Preview")).to_contain_text("not stored in the grid")
+    t.sql("DROP VIEW reached; DROP TABLE few")
 
 
 def indexes_are_shown_if_the_peer_lists_them(t: Tour) -> None:

@@ -1,4 +1,4 @@
-//! A live graph on a grid, beside a program that counts anew from all edges.
+//! A live graph on a grid, beside a program that recomputes the counts from all edges.
 
 use super::peers::{Peers, report_until, stage};
 use crate::common::until;

@@ -1,4 +1,4 @@
-//! A live graph beside a program that counts anew from all edges.
+//! A live graph beside a program that recomputes the counts from all edges.
 
 use crate::{failure, finished, listed};
 use keystead_graph::{Edge, LiveGraph, Neighbours};

@@ -3,10 +3,14 @@
 The module is not committed, so it cannot differ from them. It uses a descriptor pool of its own instead of protoc's
 Python output, which would collide with code that a program generates from the same files, and which would need a
 protobuf runtime at least as new as the protoc of the build.
+
+If KEYSTEAD_WHEEL_BINARY names a built `keystead`, a wheel also holds that command. `.ci/wheel` sets it.
 """
 
+import os
 import re
 import runpy
+import sysconfig
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -72,6 +76,13 @@ def generate(protos: Path, package: Path) -> None:
         (package / "_pb.pyi").write_bytes((work / "all_pb2.pyi").read_bytes())
 
 
+def add_command(binary: str, build_data: dict[str, Any]) -> None:
+    """The tag promises no more than this machine's platform. auditwheel replaces it with a portable one."""
+    platform = re.sub(r"[-.]", "_", sysconfig.get_platform())
+    build_data["shared_scripts"][os.path.abspath(binary)] = "keystead"
+    build_data.update(pure_python=False, tag=f"py3-none-{platform}")
+
+
 class GeneratingHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         root = Path(self.root)
@@ -81,3 +92,5 @@ class GeneratingHook(BuildHookInterface):
             generate(protos, package)
         elif not (root / "PKG-INFO").exists():  # A source distribution has the generated files.
             raise RuntimeError("grid-proto/proto is missing: build the package inside Keystead's repository")
+        if self.target_name == "wheel" and (binary := os.environ.get("KEYSTEAD_WHEEL_BINARY")):
+            add_command(binary, build_data)

@@ -1,0 +1,125 @@
+# Pushes and pull requests run .ci/run. The schedule and a manual start run each part of .ci/nightly, and build the
+# packages. Nothing is published.
+name: CI
+
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+env:
+  DEBIAN_FRONTEND: noninteractive
+
+jobs:
+  plan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    outputs:
+      commands: ${{ steps.list.outputs.commands }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: List the checks
+        id: list
+        run: |
+          case $GITHUB_EVENT_NAME in
+            push | pull_request) commands='[".ci/run"]' ;;
+            *) commands=$(.ci/nightly --list | jq -cnR '[".ci/nightly " + inputs]') ;;
+          esac
+          echo "commands=$commands" >>"$GITHUB_OUTPUT"
+
+  check:
+    name: ${{ matrix.command }}
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(needs.plan.outputs.commands) }}
+    runs-on: ubuntu-24.04
+    # The longest part, `soak`, takes over two hours after its build.
+    timeout-minutes: 240
+    # The scripts expect Debian and root. Network namespaces and mounts need the privileges, new loop devices appear
+    # only in the host's /dev, and --init reaps the processes that the tests orphan.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+      volumes:
+        - /dev:/dev
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # .ci/upgrade builds the released commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Install Debian packages
+        run: |
+          # The checkout belongs to the runner's user.
+          git config --system --add safe.directory '*'
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends \
+            default-jdk-headless e2fsprogs iproute2 maven mount postgresql procps python3-pip python3-venv
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: examples/go/go.mod
+          cache: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Run the check
+        run: ${{ matrix.command }}
+
+  packages:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    # Its glibc, 2.36, is the oldest on which the binary runs.
+    container:
+      image: rust:1.95-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: Install Python
+        run: |
+          git config --system --add safe.directory '*'
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends python3-venv
+      - name: Package the crates
+        run: |
+          cargo package --workspace --no-verify
+          mkdir -p target/artifacts/crates
+          cp target/package/*.crate target/artifacts/crates
+      - name: Build the binary
+        # An artifact loses its files' modes, which the archive keeps.
+        run: |
+          cargo build --locked --profile dist
+          tar -czf target/artifacts/keystead-linux-x86_64.tar.gz LICENSE -C target/dist keystead
+      - name: Build the wheel
+        run: .ci/wheel target/dist/keystead target/artifacts
+      - name: Run the demo and the tutorial from a wheel of this binary
+        run: .ci/install --wheel target/dist/keystead
+      - uses: actions/upload-artifact@v6
+        with:
+          name: keystead-linux-x86_64
+          path: target/artifacts
+          if-no-files-found: error
+          retention-days: 14

@@ -1,6 +1,8 @@
+import java.io.IOException;
 import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
 import java.util.Arrays;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.locks.LockSupport;
@@ -36,6 +38,18 @@ public final class Bench {
         }
     }
 
+    /** Appends a sample to the file in FIGURES, like benches/figure.sh. */
+    private static void figure(Database database, String name, double value) throws IOException {
+        String line = "{\"name\": \"%s, %s\", \"value\": %s}%n".formatted(database.product(), name, value);
+        Path file = Path.of(System.getenv().getOrDefault("FIGURES", "/dev/null"));
+        Files.writeString(file, line, StandardOpenOption.CREATE, StandardOpenOption.APPEND);
+    }
+
+    private double figure(String what, double value) throws IOException {
+        figure(database, name + ", " + what, value);
+        return value;
+    }
+
     public static void main(String[] arguments) {
         LogManager.getLogManager().reset();
         // Debezium's threads would keep the process alive.
@@ -55,11 +69,14 @@ public final class Bench {
             long began = System.nanoTime();
             run(database.dump());
             rates[at] = perSecond(ROWS, began);
+            figure(database, "client, snapshot", rates[at]);
         }
         Arrays.sort(rates);
-        System.out.printf("%s: its own client reads %,.0f rows/s%n", database.isPostgres ? "PostgreSQL" : "MariaDB", rates[1]);
+        System.out.printf("%s: its own client reads %,.0f rows/s%n", database.product(), rates[1]);
         if (database.isPostgres) {
-            System.out.printf("  pg_recvlogical: a backlog at %,.0f changes/s%n", database.logRate(CHANGES));
+            double rate = database.logRate(CHANGES);
+            figure(database, "client, backlog", rate);
+            System.out.printf("  pg_recvlogical: a backlog at %,.0f changes/s%n", rate);
         }
         for (String name : System.getenv("ENGINES").split(" ")) {
             database.load();
@@ -106,8 +123,8 @@ public final class Bench {
         long cpu = cpuNanos();
         engine.start();
         await(expected);
-        System.out.printf("  %s: a snapshot of %,d rows at %,.0f/s, %.1f us of CPU each%n", name, ROWS, perSecond(ROWS, began),
-            (cpuNanos() - cpu) / 1e3 / ROWS);
+        System.out.printf("  %s: a snapshot of %,d rows at %,.0f/s, %.1f us of CPU each%n", name, ROWS,
+            figure("snapshot", perSecond(ROWS, began)), (cpuNanos() - cpu) / 1e3 / ROWS);
     }
 
     /** Is timed from the first change that shows, which leaves out the engine's restart. */
@@ -128,8 +145,8 @@ public final class Bench {
         if (count < CHANGES / 2) {
             throw new IllegalStateException("the backlog was too short to be timed; raise CHANGES");
         }
-        System.out.printf("  %s: a backlog of %,d changes at %,.0f/s, %.1f us of CPU each%n", name, count, perSecond(count, began),
-            (cpuNanos() - cpu) / 1e3 / count);
+        System.out.printf("  %s: a backlog of %,d changes at %,.0f/s, %.1f us of CPU each%n", name, count,
+            figure("backlog", perSecond(count, began)), (cpuNanos() - cpu) / 1e3 / count);
     }
 
     /** From the reply to a commit until the totals show it. The first fifth warms up. */
@@ -154,12 +171,12 @@ public final class Bench {
             seen = count;
             checkPatience(began);
         }
-        double rate = load.get();
+        double rate = figure("live rate", load.get());
         Arrays.setAll(shown, at -> shown[at] - committed[at]);
         long[] delays = Arrays.stream(shown).skip(shown.length / 5).sorted().toArray();
         await(database.totals());
         System.out.printf("  %s: at %,.0f changes/s, a delay of %.1f ms in the median and %.1f ms at p99%n", name, rate,
-            delays[delays.length / 2] / 1e6, delays[delays.length * 99 / 100] / 1e6);
+            figure("p50", delays[delays.length / 2] / 1e6), figure("p99", delays[delays.length * 99 / 100] / 1e6));
     }
 
     /** The memory is that of the whole process, which for Debezium includes garbage. */
@@ -173,8 +190,8 @@ public final class Bench {
         database.update(0, rows);
         long began = System.nanoTime();
         await(expected);
-        System.out.printf("  %s: one transaction of %,d changes at %,.0f/s; memory peaks at %d MiB, from %d%n", name, rows,
-            perSecond(rows, began), peakMiB(process), before);
+        System.out.printf("  %s: one transaction of %,d changes at %,.0f/s; memory peaks at %.0f MiB, from %d%n", name, rows,
+            figure("transaction", perSecond(rows, began)), figure("peak", peakMiB(process)), before);
         await(database.totals());
     }
 

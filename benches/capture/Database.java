@@ -35,6 +35,10 @@ final class Database {
         }
     }
 
+    String product() {
+        return isPostgres ? "PostgreSQL" : "MariaDB";
+    }
+
     /** Each engine gets a new table. No vacuum takes CPU time from a measurement. */
     void load() throws SQLException {
         run("DROP TABLE IF EXISTS accounts", "CREATE TABLE accounts (id BIGINT PRIMARY KEY, branch INT, balance INT, note VARCHAR(84))"

@@ -5,6 +5,7 @@ one row in 1,000 to the connector `print`, so the rate of printed lines gives th
 """
 
 import argparse
+import json
 import os
 import queue
 import re
@@ -43,6 +44,12 @@ def parser(description: str | None, jobs: list[str]) -> argparse.ArgumentParser:
     result.add_argument("--warm-up", type=float, default=8, help="seconds to ignore after a job's first result")
     result.add_argument("--seconds", type=float, default=12, help="seconds to measure each job")
     return result
+
+
+def figure(name: str, value: float) -> None:
+    """Appends a sample to the file in FIGURES, like benches/figure.sh."""
+    with open(os.environ.get("FIGURES", os.devnull), "a") as file:
+        print(json.dumps({"name": name, "value": value}), file=file)
 
 
 class Output:
@@ -115,4 +122,5 @@ def report(engine: str, job: str, output: Output, options: argparse.Namespace) -
     (before, began), (after, ended) = read_for(options.warm_up), read_for(options.seconds, MIN_ROWS)
     check(job, rows)
     events, seconds = after - before, ended - began
+    figure(f"{engine}, {job}", events / seconds)
     print(f"{engine}, {job}: {events / seconds:,.0f} events/s ({events:,} in {seconds:.1f} s, checked)", flush=True)

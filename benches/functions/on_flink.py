@@ -7,6 +7,7 @@ from pathlib import Path
 import measure
 
 MODES = ["process", "thread"]
+BIND_KEYS = ["rest.bind-address", "jobmanager.bind-host", "taskmanager.bind-host"]
 
 
 def main() -> None:
@@ -26,6 +27,7 @@ def main() -> None:
                     f"parallelism.default={measure.PARALLELISM}",
                     "execution.checkpointing.interval=5s",
                     f"execution.checkpointing.dir={Path(work).as_uri()}",
+                    *(f"{key}=127.0.0.1" for key in BIND_KEYS),
                     # A failure must end the run.
                     "restart-strategy.type=none",
                 ]

@@ -24,8 +24,8 @@ TASK_KEYS = 100
 
 
 @contextmanager
-def peer(binary: Path) -> Iterator[tuple[keystead.Client, measure.Output]]:
-    with socket.create_server(("127.0.0.1", 0)) as free:
+def peer(binary: Path, port: int) -> Iterator[tuple[keystead.Client, measure.Output]]:
+    with socket.create_server(("127.0.0.1", port)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     with tempfile.TemporaryDirectory() as work:
         options = ["--listen", address, "--data", f"{work}/data", "--worker-python", sys.executable]
@@ -56,15 +56,18 @@ def report_tasks(grid: keystead.Client, options: argparse.Namespace) -> None:
         rounds += 1
     for task, times in times_ms.items():
         cuts = statistics.quantiles(times, n=100, method="inclusive")
+        measure.figure(f"{TASKS[task]} task, p50", cuts[49])
+        measure.figure(f"{TASKS[task]} task, p99", cuts[98])
         print(f"Keystead, {TASKS[task]} task: p50 {cuts[49]:.2f} ms, p99 {cuts[98]:.2f} ms ({len(times):,} calls)")
 
 
 def main() -> None:
     parser = measure.parser(__doc__, [*RESULTS, "task"])
     parser.add_argument("binary", type=Path, help="a release build of keystead")
+    parser.add_argument("--port", type=int, default=0, help="the peer's port; 0 takes a free one")
     options = parser.parse_args()
     for job in options.jobs:
-        with peer(options.binary) as (grid, output):
+        with peer(options.binary, options.port) as (grid, output):
             if job == "task":
                 report_tasks(grid, options)
                 continue

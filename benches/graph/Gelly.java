@@ -42,6 +42,9 @@ public final class Gelly {
     config.setString("taskmanager.memory.managed.size", "4g");
     config.setString("taskmanager.memory.network.min", "512m");
     config.setString("taskmanager.memory.network.max", "512m");
+    for (String key : new String[] {"rest.bind-address", "jobmanager.bind-host", "taskmanager.bind-host"}) {
+      config.setString(key, "127.0.0.1");
+    }
     ExecutionEnvironment env = ExecutionEnvironment.createLocalEnvironment(config);
     env.setParallelism(Runtime.getRuntime().availableProcessors());
     DataSet<Tuple2<LongValue, LongValue>> edges =

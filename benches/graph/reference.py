@@ -50,7 +50,7 @@ def main() -> None:
     elif args.action == "solve":
         rows, loading, computing = solve(args.path, args.what)
         np.save(args.path.with_suffix(f".{args.what}.npy"), rows)
-        print(f"{loading + computing:.2f} ({computing:.2f} without loading)")
+        print(f"{loading + computing:.3f} {computing:.4f}")
     else:
         expected, given = np.load(args.path), np.loadtxt(sys.stdin, delimiter=",")
         given = given[given[:, 0].argsort()]

@@ -6,6 +6,8 @@
 # Keystead and Gelly read the same CSV file and store each vertex's result, which is compared with igraph's. The times
 # are those of the jobs, without starting the peers or the JVM. Needs Java 17, Maven and Python.
 set -euo pipefail
+# shellcheck source=benches/figure.sh
+source "$(dirname "$0")/../figure.sh"
 [[ $# -ge 1 && -x $1 ]] || { echo "usage: $0 KEYSTEAD_BINARY [EDGES]" >&2 && exit 2; }
 keystead=$(realpath "$1") edges=${2:-10000000} iterations=20 port=${PORT:-17970}
 cd "$(dirname "$0")"
@@ -70,12 +72,14 @@ input=$cache/edges-$edges.csv
 for algorithm in pagerank components; do
   for engine in ${ENGINES:-igraph keystead-1 keystead-3 gelly gelly-gsa}; do
     [[ $engine-$algorithm != gelly-gsa-pagerank ]] || continue
-    printf '%s, %s edges, %s: ' "$algorithm" "$edges" "$engine"
     case $engine in
-      igraph) reference solve "$input" "$algorithm" | tr -d '\n' ;;
+      igraph) reference solve "$input" "$algorithm" ;;
       keystead-*) on_keystead "${engine#keystead-}" "$algorithm" ;;
       gelly*) on_gelly "$algorithm${engine#gelly}" "$algorithm" ;;
-    esac
-    echo ' s'
+    esac >"$work/seconds"
+    read -r seconds computing <<<"$(<"$work/seconds")"
+    echo "$algorithm, $edges edges, $engine: $seconds s${computing:+ ($computing s without loading)}"
+    figure "$algorithm, $engine" "$seconds"
+    if [[ -n $computing ]]; then figure "$algorithm, $engine without loading" "$computing"; fi
   done
 done

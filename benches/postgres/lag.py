@@ -1,6 +1,6 @@
-"""Measures the time from an insert's reply until the view `totals` shows it, at 10,000 rows a second.
+"""Measures the time from an insert's reply until the view `totals` shows it, and prints its median and p99 in ms.
 
-Usage: lag.py URL SECONDS
+Usage: lag.py URL SECONDS ROWS_PER_SECOND
 """
 
 import random
@@ -11,24 +11,23 @@ from multiprocessing import Process
 
 import psycopg
 
-ROWS_PER_SECOND = 10_000
 ROWS_PER_INSERT = 20
 
 
-def write(url: str, seconds: float) -> None:
+def write(url: str, seconds: float, rate: int) -> None:
     """Sends the load on a schedule, and fails if it falls behind."""
     statement = "INSERT INTO payments VALUES " + ", ".join(["(%s, 1)"] * ROWS_PER_INSERT)
     with psycopg.connect(url, autocommit=True) as db:
         began = time.monotonic()
-        for sent in range(0, int(ROWS_PER_SECOND * seconds), ROWS_PER_INSERT):
-            time.sleep(max(0, began + sent / ROWS_PER_SECOND - time.monotonic()))
+        for sent in range(0, int(rate * seconds), ROWS_PER_INSERT):
+            time.sleep(max(0, began + sent / rate - time.monotonic()))
             db.execute(statement, [random.randrange(100_000) for _ in range(ROWS_PER_INSERT)])
         if time.monotonic() > began + seconds * 1.05:
             sys.exit("the peer did not take the load")
 
 
-def main(url: str, seconds: float) -> None:
-    load, waits = Process(target=write, args=(url, seconds)), []
+def main(url: str, seconds: float, rate: int) -> None:
+    load, waits = Process(target=write, args=(url, seconds, rate)), []
     load.start()
     with psycopg.connect(url, autocommit=True) as db:
         for card in count(1_000_000):
@@ -42,9 +41,9 @@ def main(url: str, seconds: float) -> None:
             time.sleep(0.005)
     waits.sort()
     median, p99 = waits[len(waits) // 2], waits[len(waits) * 99 // 100]
-    print(f"until the view shows an insert: p50 {median:.1f} ms, p99 {p99:.1f} ms, of {len(waits)} inserts")
+    print(f"{median:.1f} {p99:.1f}")
     sys.exit(load.exitcode)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], float(sys.argv[2]))
+    main(sys.argv[1], float(sys.argv[2]), int(sys.argv[3]))

@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
-# Compares Keystead's Redis protocol with a Redis that syncs every write. Takes about three minutes.
+# Compares Keystead's Redis protocol with a Redis that syncs every write. Takes about five minutes.
 # Usage: benches/redis/run.sh KEYSTEAD
 # Needs redis-server, redis-benchmark and go. SCALE=1000 divides all sizes, for a trial. PARTITIONS (default: the
 # peer's) is passed to the peers. Data goes to a directory in TMPDIR, which must be on the disk to be measured.
 set -euo pipefail
+shopt -s inherit_errexit
+# shellcheck source=benches/figure.sh
+source "$(dirname "$0")/../figure.sh"
 here=$(cd "$(dirname "$0")" && pwd)
 keystead=$(realpath "$1")
 scale=${SCALE:-1}
@@ -44,17 +47,28 @@ start() {
   sleep 2
 }
 
-# rate PORT REQUESTS ARGUMENTS...: requests per second.
+# rate REQUESTS ARGUMENTS... PORT: requests per second.
 rate() {
-  redis-benchmark -p "$1" -n $(($2 / scale)) -c 50 --csv "${@:3}" | tail -1 | cut -d'"' -f4
+  redis-benchmark -p "${!#}" -n $(($1 / scale)) -c 50 --csv "${@:2:$#-2}" | tail -1 | cut -d'"' -f4
+}
+# replicated DEPTH PORT: SETs per second, on all three peers or with WAIT 1.
+replicated() {
+  local targets=(-wait "$theirs")
+  if (($2 == ours)); then targets=("$ours" $((ours + 1)) $((ours + 2))); fi
+  "$data/client" -ms $((6000 / scale + 200)) -depth "$1" "${targets[@]}"
 }
 row() { awk -v name="$1" -v a="$2" -v b="$3" 'BEGIN { printf "%-52s %10.0f %10.0f %6.2f\n", name, a, b, a / b }'; }
 median() { printf '%s\n' "$@" | sort -n | sed -n 2p; }
 
-# compare NAME REQUESTS ARGUMENTS...: the medians of three alternating runs.
+# compare NAME COMMAND...: the medians of three alternating runs. The command gets a server's port, and prints a rate.
 compare() {
   local a=() b=()
-  for _ in 1 2 3; do a+=("$(rate $ours "${@:2}")") b+=("$(rate $theirs "${@:2}")"); done
+  for _ in 1 2 3; do
+    a+=("$("${@:2}" $ours)")
+    b+=("$("${@:2}" $theirs)")
+    figure "$1: Keystead" "${a[-1]}"
+    figure "$1: Redis" "${b[-1]}"
+  done
   row "$1" "$(median "${a[@]}")" "$(median "${b[@]}")"
 }
 
@@ -62,10 +76,10 @@ go build -o "$data/client" "$here/client.go"
 printf '%-52s %10s %10s %6s\n' 'requests per second, 50 connections' Keystead Redis ratio
 start 1
 for keys in 1 100000; do
-  compare "one peer, SET, $keys keys, pipelines of 16" 300000 -t set -P 16 -r $keys
-  compare "one peer, GET, $keys keys, pipelines of 16" 800000 -t get -P 16 -r $keys
-  compare "one peer, SET, $keys keys" 30000 -t set -r $keys
-  compare "one peer, GET, $keys keys" 80000 -t get -r $keys
+  compare "one peer, SET, $keys keys, pipelines of 16" rate 300000 -t set -P 16 -r $keys
+  compare "one peer, GET, $keys keys, pipelines of 16" rate 800000 -t get -P 16 -r $keys
+  compare "one peer, SET, $keys keys" rate 30000 -t set -r $keys
+  compare "one peer, GET, $keys keys" rate 80000 -t get -r $keys
 done
 for size in 100000 1000000; do
   members=$((size / scale))
@@ -76,16 +90,10 @@ for size in 100000 1000000; do
   done
   for command in 'ZADD __rand_int__ __rand_int__' 'ZSCORE __rand_int__' 'ZRANK __rand_int__'; do
     read -ra words <<<"$command"
-    arguments=(30000 -r "$members" "${words[0]}" "z$size" "${words[@]:1}")
-    row "sorted set of $members, ${words[0]}" "$(rate $ours "${arguments[@]}")" "$(rate $theirs "${arguments[@]}")"
+    compare "sorted set of $size, ${words[0]}" rate 30000 -r "$members" "${words[0]}" "z$size" "${words[@]:1}"
   done
 done
 stop
 
 start 3
-milliseconds=$((6000 / scale + 200))
-for depth in 1 16; do
-  row "three peers against WAIT 1, SET, pipelines of $depth" \
-    "$("$data/client" -ms $milliseconds -depth $depth $ours $((ours + 1)) $((ours + 2)))" \
-    "$("$data/client" -ms $milliseconds -depth $depth -wait $theirs)"
-done
+for depth in 1 16; do compare "three peers against WAIT 1, SET, pipelines of $depth" replicated $depth; done

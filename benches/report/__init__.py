@@ -1,0 +1,1 @@
+"""Measures one build beside other systems, and writes the figures into the manual."""

@@ -1,0 +1,48 @@
+"""Fetches other systems into the cache, and records their versions."""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+from .results import ROOT
+from .run import Run
+
+CACHES = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute()
+CACHE = CACHES / "keystead-bench"
+
+
+def note_java(run: Run, folder: str, **properties: str) -> None:
+    """Records Java's version, and for each named system the version in a property of the folder's pom.xml."""
+    run.need("java", "javac", "mvn")
+    run.note_version("Java", "java", "--version")
+    pom = ElementTree.parse(ROOT / "benches" / folder / "pom.xml")
+    versions = {element.tag.rpartition("}")[2]: element.text or "" for element in pom.iterfind("{*}properties/*")}
+    run.result.versions |= {name: versions[key].removesuffix(".Final") for name, key in properties.items()}
+
+
+def jars(run: Run, folder: str) -> Path:
+    pom, target = ROOT / "benches" / folder / "pom.xml", CACHE / "jars" / folder
+    stamp = target / "pom.xml"
+    if not stamp.exists() or stamp.read_bytes() != pom.read_bytes():
+        shutil.rmtree(target, ignore_errors=True)
+        run.output(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={target}"])
+        shutil.copy(pom, stamp)
+    return target
+
+
+def java(run: Run, folder: str) -> list[str]:
+    """Compiles a folder of benches/, and returns the start of the command that runs its classes."""
+    path, classes = f"{jars(run, folder)}/*", run.work / "classes"
+    run.output(["javac", "-proc:none", "-cp", path, "-d", classes, *sorted((ROOT / "benches" / folder).glob("*.java"))])
+    return ["java", f"-Djava.io.tmpdir={run.work}", "-cp", f"{classes}:{path}"]
+
+
+def python(run: Run, name: str, requirement: str | Path) -> Path:
+    """Returns the interpreter of a venv with the requirement. pip installs a folder anew each time."""
+    interpreter = CACHE / name / "bin/python"
+    if not interpreter.exists():
+        run.output([sys.executable, "-m", "venv", CACHE / name])
+    run.output([interpreter, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", requirement])
+    return interpreter

@@ -53,7 +53,7 @@ class Soak:
                 for fault in faults.schedule():
                     fault()
                     self._rest()
-                    if time.monotonic() > began + 60 * minutes:
+                    if time.monotonic() > began + 60 * minutes and all(faults.counts[kind] for kind in KINDS):
                         break
                     self._audit_in_turn()
                 self._last_audit(tamper=tamper)
@@ -128,8 +128,6 @@ class Soak:
         for workload in self._workloads:
             report.workloads[workload.name] = workload.counts()
             report.longest_stall_seconds[workload.name] = round(max(c.longest_stall for c in workload.clients))
-        if missing := [kind for kind in KINDS if not faults.counts[kind]]:
-            self._journal.fail(f"these faults never happened: {', '.join(missing)}")
         for trend in report.resources:
             if trend.level is False:
                 self._journal.fail(f"{trend.resource} of the {trend.process} has not levelled off: {trend.thirds}")

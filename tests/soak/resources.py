@@ -4,7 +4,6 @@ import csv
 import statistics
 import threading
 import time
-from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -56,16 +55,21 @@ class Sampler(threading.Thread):
     def __init__(self, grid: Grid) -> None:
         super().__init__(daemon=True)
         self._grid, self._ended = grid, threading.Event()
-        self._series: dict[tuple[str, str], dict[float, float]] = defaultdict(dict)
-        self._seconds = 0.0
+        # A series that gets no samples, or none in the last third, fails.
+        self._series: dict[tuple[str, str], dict[float, float]] = {
+            (group, resource): {}
+            for group in ("other peers", "other workers", "veteran peer", "veteran worker")
+            for resource in ALLOWANCES
+            if "peer" in group or resource != "disk_mib"
+        }
+        self._began = time.monotonic()
 
     def run(self) -> None:
-        began = time.monotonic()
         with (self._grid.folder / "samples.csv").open("w", buffering=1) as file:
             writer = csv.DictWriter(file, ["seconds", "peers", "peer", "process", "pid", *ALLOWANCES, "cpu_seconds"])
             writer.writeheader()
             while not self._ended.wait(SAMPLE_SECONDS):
-                now = self._seconds = round(time.monotonic() - began, 1)
+                now = round(time.monotonic() - self._began, 1)
                 for name, kind, pid, figures in self._sample():
                     peers = len(self._grid.peers)
                     writer.writerow(
@@ -89,11 +93,12 @@ class Sampler(threading.Thread):
     def finish(self) -> list[Trend]:
         self._ended.set()
         self.join()
-        is_judged, trends = self._seconds >= SHORTEST_JUDGED_MINUTES * 60, []
+        duration = time.monotonic() - self._began
+        is_judged, trends = duration >= SHORTEST_JUDGED_MINUTES * 60, []
         for (group, resource), series in sorted(self._series.items()):
             parts: list[list[float]] = [[], [], []]
             for seconds, value in series.items():
-                parts[min(2, int(3 * seconds / self._seconds))].append(value)
+                parts[min(2, int(3 * seconds / duration))].append(value)
             # Rounds differ in their peers and partitions, and the log is cut in steps, so high values are compared.
             thirds = [_ninetieth_percentile(part) for part in parts]
             limit = round(thirds[1] * (1 + GROWTH) + ALLOWANCES[resource], 1)

@@ -11,7 +11,8 @@ usage: tests/soak/run.sh BINARY [OPTION...]
 Runs four applications on three to five peers with TLS and users, while peers are killed, cut off, added and drained
 and partitions split and merge. It compares the data with a ledger, and checks that the peers' resources level off.
 
-  --minutes N    how long faults go on (default: 120); under 45, levelling is not judged
+  --minutes N    how long faults go on (default: 120), at least until each kind has happened; under 45, levelling is
+                 not judged
   --seed N       the seed of the faults and the data (default: random)
   --load FACTOR  multiplies the clients' rates, for a debug build or a busy machine (default: 1)
   --json         prints the report as JSON; progress always goes to the standard error

@@ -1,14 +1,14 @@
 //! A stage in a logical plan, and its replacement with a table.
 
 use crate::graphs::{self, RunGraph};
-use crate::producer::{Producer, table};
+use crate::producer::{Producer, numbered_scan, table};
 use crate::recursion::{Recursion, Work};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, DFSchemaRef, Result, TableReference};
+use datafusion::common::{DFSchema, DFSchemaRef, Result};
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::{Expr, Extension, LogicalPlan, LogicalPlanBuilder, UserDefinedLogicalNodeCore, ident};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore, ident};
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -44,6 +44,7 @@ pub struct Stages<'a> {
 impl Stages<'_> {
     /// Replaces the stages of a plan that is not optimised yet. Nothing runs before their tables are scanned.
     pub fn prepare(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let mut stages = 0;
         let replace = |node: LogicalPlan| {
             let Some(Pending { kind, name, input, schema }) = Pending::of(&node).cloned() else {
                 return Ok(Transformed::no(node));
@@ -54,8 +55,8 @@ impl Stages<'_> {
                 Kind::Recursion { is_distinct } => Arc::new(Recursion::new(&name, &own, input, is_distinct, self)?),
                 Kind::Graph(call) => Arc::new(graphs::Job::new(call, input, self)?),
             };
-            let scan =
-                LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(table(own, producer)), None);
+            stages += 1;
+            let scan = numbered_scan(&name, stages, provider_as_source(table(own, producer)));
             scan?.project(columns.map(|name| ident(name).alias(name)))?.build().map(Transformed::yes)
         };
         Ok(plan.transform_up_with_subqueries(replace)?.data)

@@ -5,11 +5,13 @@ use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Result, TableReference};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::logical_expr::{
+    Expr, LogicalPlan, LogicalPlanBuilder, TableProviderFilterPushDown, TableScan, TableSource, TableType,
+};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
@@ -37,6 +39,11 @@ pub trait Producer: Any + Send + Sync {
 
 pub fn table(schema: SchemaRef, producer: Arc<dyn Producer>) -> Arc<dyn TableProvider> {
     Arc::new(Produced { schema, producer, columns: Vec::new(), filters: Vec::new() })
+}
+
+/// DataFusion takes scans of two tables for equal if those have one name, and then runs only one of two subqueries.
+pub(crate) fn numbered_scan(name: &str, number: usize, source: Arc<dyn TableSource>) -> Result<LogicalPlanBuilder> {
+    LogicalPlanBuilder::scan(TableReference::bare(format!("{name}#{number}")), source, None)
 }
 
 pub(crate) fn producer_of(scan: &TableScan) -> Option<Arc<dyn Producer>> {

@@ -2,7 +2,7 @@
 //!
 //! DataFusion's own operator has no limit, and would need a plan that can run twice.
 
-use crate::producer::{Batches, Producer, batch_of, producer_of, shown};
+use crate::producer::{Batches, Producer, batch_of, numbered_scan, producer_of, shown};
 use crate::{Stages, carry, refused};
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
@@ -14,7 +14,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::TableProviderFilterPushDown as Pushdown;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, TableSource};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, TableSource};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -153,7 +153,7 @@ impl Recursion {
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
-        'scans: for scan in scans {
+        'scans: for (number, scan) in scans.into_iter().enumerate() {
             let (before, mut batches) = (memory.size(), Vec::new());
             let mut rows = execute(LogicalPlan::TableScan(scan.clone()), self.state.clone()).await?;
             while let Some(batch) = rows.try_next().await? {
@@ -164,14 +164,14 @@ impl Recursion {
                 }
                 batches.push(batch);
             }
-            let table = LogicalPlanBuilder::scan(scan.table_name.clone(), in_memory(rows.schema(), batches)?, None)?;
-            kept.insert(identity(&scan), table.build()?);
+            let table = numbered_scan("$kept", number, in_memory(rows.schema(), batches)?)?;
+            kept.insert(identity(&scan), table.alias(scan.table_name.clone())?.build()?);
         }
         replace_scans(self.step.clone(), &|scan| kept.get(&identity(scan)).cloned())
     }
 }
 
-/// DataFusion takes scans of two tables for equal if those have one name.
+/// DataFusion's comparison of scans ignores their sources.
 fn identity(scan: &TableScan) -> (usize, String) {
     let details = (&scan.table_name, &scan.projection, &scan.filters, scan.fetch);
     (Arc::as_ptr(&scan.source).addr(), format!("{details:?}"))

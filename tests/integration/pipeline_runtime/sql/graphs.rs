@@ -32,6 +32,11 @@ async fn each_algorithm_is_a_table() {
             "a 0.0 null, b 1.5 a, c 2.5 b",
         ),
         ("vertex + 1 FROM DEGREES((SELECT 9, -10)) ORDER BY 1".to_owned(), "-9, 10"),
+        (
+            "(SELECT MAX(vertex) FROM DEGREES((SELECT 1, 2))), (SELECT MAX(vertex) FROM DEGREES((SELECT 5, 6)))"
+                .to_owned(),
+            "2 6",
+        ),
         ("COUNT(*) FROM DEGREES((SELECT here, there FROM roads WHERE km > 99))".to_owned(), "0"),
     ] {
         assert_eq!(shown(&client, &format!("SELECT {query}")).await, expected, "{query}");

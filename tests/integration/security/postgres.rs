@@ -280,6 +280,13 @@ fn every_statement_needs_its_roles() {
         );
     }
     assert_eq!(other.query("SELECT * FROM absent").unwrap_err().0, DENIED, "as for a map that exists");
+    let half_allowed = "SET 'execution.runtime-mode' = 'batch'; EXECUTE STATEMENT SET BEGIN
+        INSERT INTO other2 SELECT item, 1 FROM stock; INSERT INTO stock SELECT * FROM other2; END";
+    root.rows("INSERT INTO stock VALUES ('lid', 1)");
+    let token = peer.add_user("half", &["read:map:stock", "write:map:other2"]);
+    let half = tokio::runtime::Runtime::new().unwrap().block_on(execute(&peer, Some(&token), "", half_allowed));
+    assert!(half.is_err_and(|text| text.contains("KS6004")));
+    assert_eq!(root.rows("SELECT COUNT(*) FROM other2"), ["0"], "a refused statement set has written");
 
     for (least, script) in WALK {
         let script = fill(script).replace("`STATE`", &format!("`{}`", state.trim()));

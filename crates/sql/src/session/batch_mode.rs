@@ -45,8 +45,7 @@ impl Pipeline {
         // The query applies its filters anyway.
         let plan = self.piped.plan(columns, filters);
         let plan = plan.or_else(|error| if filters.is_empty() { Err(error) } else { self.piped.plan(columns, &[]) })?;
-        let host = &self.session.shared.host;
-        host.permit(plan, |table| self.objects.is_stored(table))?.for_batch(host)
+        self.session.shared.host.permit(plan, |table| self.objects.is_stored(table)).map(Permitted::for_batch)
     }
 }
 
@@ -226,9 +225,10 @@ impl Session {
             if is_grid && !insert.options.is_empty() && self.shared.host.transaction.is_some() {
                 return Err(Error::invalid("a transaction cannot insert rows with hints", "use a plain INSERT"));
             }
-            let is_direct = is_grid && insert.options.is_empty();
-            let writer =
-                (!is_direct).then(|| self.plan_writer(insert, rows.schema().as_arrow(), objects)).transpose()?;
+            let writer = match is_grid && insert.options.is_empty() {
+                true => self.writable(&insert.table, objects).map(|_| None)?,
+                false => Some(self.plan_writer(insert, rows.schema().as_arrow(), objects)?),
+            };
             planned.push((insert, batch, rows, writer));
         }
         for (insert, batch, rows, writer) in planned {
@@ -264,7 +264,7 @@ impl Session {
         objects.catalog.entries.insert(FED.to_owned(), Entry::Table(TableEntry::of_stored(table)));
         query.parameters = insert.query.parameters;
         self.for_pipelines()?
-            .plan(&Statement::Insert(vec![Insert { query, ..insert.clone() }]), &objects, &[])?
-            .for_batch(&self.shared.host)
+            .plan(&Statement::Insert(vec![Insert { query, ..insert.clone() }]), &objects, &[])
+            .map(Permitted::for_batch)
     }
 }

@@ -1,9 +1,12 @@
 //! The pipelines that live as long as their statements.
 
 use super::{Guard, Permitted};
+use crate::batch::MAP_CONNECTOR;
 use crate::dataflow::RESULT;
+use crate::plan::Op;
 use crate::session::access::{Need, Resource, Role};
 use crate::session::{Error, Lease, Result, job};
+use crate::tables::MapFormat;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
@@ -24,13 +27,8 @@ pub(in crate::session) struct Temporary {
 
 impl Permitted {
     /// The plan as part of a batch query.
-    pub(in crate::session) fn for_batch(self, guard: &Guard) -> Result<Permitted> {
-        let uses_maps = self.needs.iter().any(|(_, resource)| matches!(resource, Resource::Map(_)));
-        if uses_maps && guard.transaction.as_ref().is_some_and(|transaction| transaction.has_writes()) {
-            let cause = "this query runs as a pipeline, which cannot see the transaction's writes";
-            return Err(Error::invalid(cause, "COMMIT first"));
-        }
-        Ok(Permitted { is_batch: true, ..self })
+    pub(in crate::session) fn for_batch(self) -> Permitted {
+        Permitted { is_batch: true, ..self }
     }
 }
 
@@ -41,10 +39,33 @@ impl Guard {
         Ok(Temporary { guard: self.clone(), lease: self.host.lease(&name)?, name, sink, needs })
     }
 
+    /// A pipeline reads the newest rows. A transaction must expect those, and conflict with their later changes.
+    async fn note_scans(&self, plan: &Permitted) -> Result<()> {
+        let tables = plan.nodes.iter().filter_map(|node| match &node.op {
+            Op::Scan(scan) => Some(&scan.table),
+            Op::LookupJoin(join) => Some(&join.table),
+            _ => None,
+        });
+        for table in tables.filter(|table| self.transaction.is_some() && table.connector() == MAP_CONNECTOR) {
+            self.note_use(table);
+            let format = MapFormat::new(table)?;
+            // The first INSERT creates a table's map.
+            let partitions = if self.any_store()?.has_map(format.map()) { self.partitions()? } else { Vec::new() };
+            for partition in partitions {
+                if self.scan_in_transaction(format.map(), partition).await?.is_some() {
+                    let cause = "this query runs as a pipeline, which cannot see the transaction's writes or snapshot";
+                    return Err(Error::invalid(cause, "COMMIT first, and run it at READ COMMITTED"));
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub(in crate::session) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
         let pipeline = self.temporary(RESULT, plan.needs.clone())?;
-        if !plan.is_batch {
-            self.before_job().await?;
+        match plan.is_batch {
+            true => self.note_scans(plan).await?,
+            false => self.before_job().await?,
         }
         self.host.launch(&pipeline.name, job::arguments(plan, Some(&pipeline.lease.owner))?).await.map(|()| pipeline)
     }

@@ -210,6 +210,25 @@ def the_blocks_of_0_1_1_are_still_accepted() -> None:
     same(len(notices), 1)
 
 
+def a_batch_pipeline_reads_for_its_block() -> None:
+    one.execute("CREATE TABLE visits (ts TIMESTAMP(3), WATERMARK FOR ts AS ts)")
+    one.execute("SET 'execution.runtime-mode' = 'batch'")
+    visit = "INSERT INTO visits VALUES (TIMESTAMP '2025-01-01 12:00:00')"
+    count = "SELECT count(*) FROM TUMBLE(TABLE visits, DESCRIPTOR(ts), INTERVAL '1' HOUR)"
+    two.execute(visit)
+    for visits, has_rival, expected in [(1, False, None), (1, True, "40001")]:
+        one.execute("BEGIN")
+        same(rows(one, count), [(visits,)])
+        if has_rival:
+            two.execute(visit)
+        same(state(one.execute, "INSERT INTO log VALUES ('one visit'); COMMIT"), expected)
+    one.execute("ROLLBACK; BEGIN ISOLATION LEVEL REPEATABLE READ")
+    same(rows(one, "SELECT count(*) FROM visits"), [(2,)])
+    two.execute(visit)
+    assert state(one.execute, count), "the pipeline has read past the snapshot"
+    one.execute("ROLLBACK; SET 'execution.runtime-mode' = 'streaming'")
+
+
 def a_cancelled_commit_does_not_pass_for_a_rollback() -> None:
     one.execute("CREATE TABLE wide (id INT PRIMARY KEY, body TEXT)")
     with ThreadPoolExecutor(1) as pool:
@@ -242,6 +261,7 @@ for check in [
     a_transaction_can_be_larger_than_a_log_entry,
     definitions_take_effect_at_once,
     the_blocks_of_0_1_1_are_still_accepted,
+    a_batch_pipeline_reads_for_its_block,
     a_cancelled_commit_does_not_pass_for_a_rollback,
 ]:
     db.execute("TRUNCATE accounts, log; INSERT INTO accounts VALUES " + ", ".join(map(str, ACCOUNTS)))

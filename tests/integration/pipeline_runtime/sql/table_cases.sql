@@ -111,6 +111,11 @@ INSERT INTO texts (r) VALUES ('1e39')
 INSERT INTO texts (b) VALUES ('a\000b')
 -- => not a valid BYTES
 
+CREATE TABLE blobs (id INT PRIMARY KEY, b BYTEA, t TEXT); INSERT INTO blobs VALUES (1, '\x00ff', '\x61'), (2, 'a', 'a');
+UPDATE blobs SET t = '\x62' WHERE b = '\x00ff';
+SELECT id, b IN ('\x00ff', 'b'), b BETWEEN '\x60' AND '\x62', t = '\x62' FROM blobs WHERE '\x00' <> b ORDER BY id
+-- => [[1,true,false,true],[2,false,true,false]]
+
 INSERT INTO texts (ts) VALUES ('2024-01-02 12:00:00+01')
 -- => has no time zone
 

@@ -343,8 +343,18 @@ fn last_lines(log: &Path) -> String {
 
 /// The interpreter for the apps of a temporary grid. There is none if its variable is set and empty.
 pub(super) fn worker_python() -> Option<PathBuf> {
-    let program = std::env::var_os(Setting::WorkerPython.variable()).unwrap_or("python3".into());
-    (!program.is_empty()).then(|| program.into())
+    match std::env::var_os(Setting::WorkerPython.variable()) {
+        Some(program) => (!program.is_empty()).then(|| program.into()),
+        None => Some(default_python(&std::env::current_exe().unwrap_or_default())),
+    }
+}
+
+/// A wheel installs the Python client with this program, in a virtual environment that need not be activated.
+fn default_python(program: &Path) -> PathBuf {
+    // A program that needs bundled libraries lies below `lib/pythonX.Y/site-packages`.
+    let packages = program.ancestors().find(|folder| folder.ends_with("site-packages"));
+    let environment = packages.map_or(program.ancestors().nth(2), |folder| folder.ancestors().nth(3));
+    environment.filter(|it| it.join("pyvenv.cfg").is_file()).map_or("python3".into(), |it| it.join("bin/python3"))
 }
 
 #[cfg(test)]
@@ -364,6 +374,18 @@ mod tests {
         assert!(!second.contains(&first[0]) && !second.contains(&first[1]));
         let unique: std::collections::BTreeSet<u16> = second.iter().copied().collect();
         assert_eq!(unique.len(), 6);
+    }
+
+    #[test]
+    fn a_program_in_a_virtual_environment_uses_its_python() {
+        let root = tempfile::tempdir().expect("a directory");
+        let python = |program: &str| default_python(&root.path().join(program));
+        assert_eq!(python("bin/keystead"), Path::new("python3"));
+        std::fs::write(root.path().join("pyvenv.cfg"), "").expect("written");
+        for program in ["bin/keystead", "lib/python3.11/site-packages/keystead.scripts/keystead"] {
+            assert_eq!(python(program), root.path().join("bin/python3"));
+        }
+        assert_eq!(python("target/debug/keystead"), Path::new("python3"));
     }
 
     #[test]

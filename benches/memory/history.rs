@@ -5,17 +5,12 @@ use crate::{CHUNK, Done, IN_FLIGHT, MAP};
 use keystead::client::Client;
 use keystead::clock::{self, Instant};
 use keystead::types::Value;
+use keystead_util::mix;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Workers of the mixed workload.
 const WORKERS: u64 = 64;
-
-fn mix(mut z: u64) -> u64 {
-    z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    z ^ (z >> 31)
-}
 
 pub fn key(number: u64) -> String {
     format!("key-{number:012}")

@@ -12,6 +12,7 @@ mod pipeline_runtime;
 mod pipelines;
 mod processes;
 mod python;
+mod raw_codec;
 mod security;
 mod tasks;
 mod transactions;

@@ -52,7 +52,7 @@ pub async fn copy(bytes: u64, directory: &Path) -> Result<Duration> {
     let mut receiver = command.spawn().context("the receiver cannot be started")?;
     let mut address = String::new();
     BufReader::new(receiver.stdout.take().context("no output")?).read_line(&mut address).await?;
-    let piece: Vec<u8> = (0..PIECE as u64 / 8).flat_map(|at| crate::keys::mixed(at).to_le_bytes()).collect();
+    let piece: Vec<u8> = (0..PIECE as u64 / 8).flat_map(|at| keystead_util::mix(at).to_le_bytes()).collect();
     let begun = Instant::now();
     let mut to = TcpStream::connect(address.trim()).await?;
     let mut left = bytes;

@@ -15,14 +15,6 @@ pub fn name(number: u32) -> String {
     format!("key-{number:08}")
 }
 
-/// Hashes a number.
-pub fn mixed(number: u64) -> u64 {
-    let mut z = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    z ^ (z >> 31)
-}
-
 impl Keys {
     /// Distributes `count` keys over the partitions that start at `first_slots`, in ascending order.
     pub fn new(count: u32, first_slots: &[u16]) -> Keys {
@@ -43,7 +35,7 @@ impl Keys {
     /// A pseudo-random key of the partition, chosen by `draw`; `None` if the partition has no keys.
     pub fn draw(&self, partition: usize, draw: u64) -> Option<u32> {
         let keys = &self.by_partition[partition];
-        (!keys.is_empty()).then(|| keys[(mixed(draw) % keys.len() as u64) as usize])
+        (!keys.is_empty()).then(|| keys[(keystead_util::mix(draw) % keys.len() as u64) as usize])
     }
 }
 

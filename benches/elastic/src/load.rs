@@ -94,7 +94,7 @@ pub fn value(key: u32, number: u32, bytes: usize) -> Vec<u8> {
     let mut value = u64::from(number).to_le_bytes().to_vec();
     let mut at = u64::from(key) << 32 | u64::from(number);
     while value.len() < bytes {
-        at = keys::mixed(at);
+        at = keystead_util::mix(at);
         value.extend_from_slice(&at.to_le_bytes());
     }
     value.truncate(bytes.max(8));

@@ -8,6 +8,7 @@ use crate::target::Target;
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use keystead::clock::{self, Instant};
+use keystead_util::mix;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -55,18 +56,11 @@ impl Measured {
     }
 }
 
-fn mixed(number: u64) -> u64 {
-    let mut z = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    z ^ (z >> 31)
-}
-
 impl Shape {
     fn key(&self, kind: Kind, at: u64) -> String {
         let number = match kind {
             Kind::Puts => at.wrapping_mul(STRIDE).wrapping_add(self.salt) % self.keys,
-            Kind::Gets => mixed(at ^ (self.salt << 40)) % self.keys,
+            Kind::Gets => mix(at ^ (self.salt << 40)) % self.keys,
         };
         format!("key-{number:010}")
     }
@@ -74,7 +68,7 @@ impl Shape {
     fn value(&self, at: u64) -> Vec<u8> {
         let mut value = Vec::with_capacity(self.value_size + 8);
         for word in 0..self.value_size.div_ceil(8) as u64 {
-            value.extend_from_slice(&mixed(at.wrapping_mul(31).wrapping_add(word)).to_le_bytes());
+            value.extend_from_slice(&mix(at.wrapping_mul(31).wrapping_add(word)).to_le_bytes());
         }
         value.truncate(self.value_size);
         value

@@ -8,6 +8,7 @@ use crate::stored::{Header, Kind};
 use crate::tree::Tree;
 use crate::unit::Effect;
 use bytes::Bytes;
+use keystead_util::SplitMix;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -183,11 +184,11 @@ impl<'a> Context<'a> {
         self.spent.get()
     }
 
-    /// A random number (SplitMix64).
     pub(crate) fn random(&self) -> u64 {
-        self.random.set(self.random.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
-        let mix = |number: u64, shift: u32, factor: u64| (number ^ (number >> shift)).wrapping_mul(factor);
-        mix(mix(mix(self.random.get(), 30, 0xbf58_476d_1ce4_e5b9), 27, 0x94d0_49bb_1331_11eb), 31, 1)
+        let mut numbers = SplitMix(self.random.get());
+        let number = numbers.next_u64();
+        self.random.set(numbers.0);
+        number
     }
 
     pub(crate) fn new_id(&self) -> u64 {

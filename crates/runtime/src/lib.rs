@@ -50,8 +50,6 @@ pub use runtime::Runtime;
 pub use savepoint::SavepointSettings;
 pub(crate) use savepoint::Status as SavepointStatus;
 pub use savepoint::Work as SavepointWork;
-#[allow(unused_imports, reason = "not every build has a caller inside the peer")]
-pub(crate) use savepoint::store_error;
 pub use savepoint::{Checkpoints, Restore, SavepointInfo, SavepointProgress};
 pub use service::PipelineService;
 pub use service::Push;

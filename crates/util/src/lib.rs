@@ -8,8 +8,10 @@ pub mod fence;
 mod percent;
 mod process_memory;
 mod spelling;
+mod splitmix;
 
 pub use backoff::Backoff;
 pub use percent::{percent_decoded, percent_decoded_setting};
 pub use process_memory::{PROCESS_MEMORY, ProcessMemory};
 pub use spelling::nearest;
+pub use splitmix::{SplitMix, mix};

@@ -19,6 +19,7 @@ use crate::types::{KeyCodec, Value, ValueCodec};
 use args::Kind;
 use hdrhistogram::Histogram;
 use keystead_base::flow::lock;
+use keystead_util::SplitMix;
 use serde_json::json;
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,19 +39,6 @@ const PRELOAD: u64 = 1000;
 const LONGEST_US: u64 = 60_000_000;
 /// How often a load at a fixed rate starts the operations that are due.
 const PACE: Duration = Duration::from_millis(1);
-
-/// A deterministic pseudo-random number generator (splitmix64).
-struct Numbers(u64);
-
-impl Numbers {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    }
-}
 
 #[derive(Clone, Copy)]
 enum Load {
@@ -87,18 +75,18 @@ fn key(number: u64) -> String {
     format!("key-{number:08}")
 }
 
-fn value(size: u32, numbers: &mut Numbers) -> Value {
+fn value(size: u32, numbers: &mut SplitMix) -> Value {
     let mut data = Vec::with_capacity(size as usize + 8);
     while data.len() < size as usize {
-        data.extend_from_slice(&numbers.next().to_le_bytes());
+        data.extend_from_slice(&numbers.next_u64().to_le_bytes());
     }
     data.truncate(size as usize);
     Value::bytes(data)
 }
 
-fn event(buckets: u32, numbers: &mut Numbers) -> rolling_total::Input {
-    let hour = FIRST_HOUR + numbers.next() % u64::from(buckets);
-    let amount = 1 + (numbers.next() % 10_000) as i64;
+fn event(buckets: u32, numbers: &mut SplitMix) -> rolling_total::Input {
+    let hour = FIRST_HOUR + numbers.next_u64() % u64::from(buckets);
+    let amount = 1 + (numbers.next_u64() % 10_000) as i64;
     rolling_total::Input {
         map: TOTALS.to_owned(),
         time_s: hour as i64 * 3600,
@@ -109,9 +97,9 @@ fn event(buckets: u32, numbers: &mut Numbers) -> rolling_total::Input {
 }
 
 /// Performs one operation and records its outcome.
-async fn operate(client: &Client, args: &BenchArgs, load: Load, progress: &Progress, numbers: &mut Numbers) {
-    let key = key(numbers.next() % args.keys);
-    let reads = numbers.next() % 100 < u64::from(args.reads);
+async fn operate(client: &Client, args: &BenchArgs, load: Load, progress: &Progress, numbers: &mut SplitMix) {
+    let key = key(numbers.next_u64() % args.keys);
+    let reads = numbers.next_u64() % 100 < u64::from(args.reads);
     let start = Instant::now();
     let result = match load {
         Load::Map if reads => client.get(MAP, key).await.map(drop),
@@ -121,7 +109,7 @@ async fn operate(client: &Client, args: &BenchArgs, load: Load, progress: &Progr
             client.submit::<_, rolling_total::Output>(rolling_total::NAME, key, &event).await.map(drop)
         }
         Load::Transfer { reads } => {
-            Box::pin(transfers::transfer(client, &key, &self::key(numbers.next() % args.keys), reads)).await
+            Box::pin(transfers::transfer(client, &key, &self::key(numbers.next_u64() % args.keys), reads)).await
         }
     };
     let us = start.elapsed().as_micros().clamp(1, u128::from(LONGEST_US)) as u64;
@@ -137,7 +125,7 @@ async fn operate(client: &Client, args: &BenchArgs, load: Load, progress: &Progr
 }
 
 async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, seed: u64) {
-    let mut numbers = Numbers(seed);
+    let mut numbers = SplitMix(seed);
     while progress.taken.fetch_add(1, Ordering::Relaxed) < args.ops {
         operate(&client, &args, load, &progress, &mut numbers).await;
     }
@@ -145,13 +133,13 @@ async fn worker(client: Client, args: BenchArgs, load: Load, progress: Arc<Progr
 
 /// Starts operations at a rate, whether or not earlier ones have been answered.
 async fn offer(client: Client, args: BenchArgs, load: Load, progress: Arc<Progress>, rate: u64) {
-    let (start, mut numbers, ops) = (Instant::now(), Numbers(0), args.ops);
+    let (start, mut numbers, ops) = (Instant::now(), SplitMix(0), args.ops);
     let shared = Arc::new((client, args, progress));
     for number in 0..ops {
         while number as f64 > start.elapsed().as_secs_f64() * rate as f64 {
             clock::sleep(PACE).await;
         }
-        let (shared, mut numbers) = (shared.clone(), Numbers(numbers.next()));
+        let (shared, mut numbers) = (shared.clone(), SplitMix(numbers.next_u64()));
         clock::spawn(async move { operate(&shared.0, &shared.1, load, &shared.2, &mut numbers).await });
     }
     while Arc::strong_count(&shared) > 1 {
@@ -160,7 +148,7 @@ async fn offer(client: Client, args: BenchArgs, load: Load, progress: Arc<Progre
 }
 
 async fn preload(client: &Client, args: &BenchArgs) -> Result<()> {
-    let mut numbers = Numbers(0);
+    let mut numbers = SplitMix(0);
     for first in (0..args.keys).step_by(PRELOAD as usize) {
         let last = (first + PRELOAD).min(args.keys);
         let entries: Vec<(String, Value)> =

@@ -2,6 +2,7 @@
 //! version of this program.
 
 use super::event::Event;
+use keystead_util::SplitMix;
 
 /// Number of cards. Usage is skewed towards a few of them.
 const CARDS: u64 = 2_000;
@@ -17,40 +18,22 @@ const REFUND_ONE_IN: u64 = 40;
 /// The largest amount, in pence.
 const AMOUNT_MAX: u64 = 25_000;
 
-/// SplitMix64 (Steele, Lea, Flood 2014): small, and its sequence is stable across versions.
-struct Numbers(u64);
-
-impl Numbers {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    }
-
-    /// A uniform number below `bound`. The bias is below 2^-40 for the bounds used here.
-    fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
-    }
-
-    /// A number below `bound`, skewed towards zero: the minimum of three draws.
-    fn skewed(&mut self, bound: u64) -> u64 {
-        self.below(bound).min(self.below(bound)).min(self.below(bound))
-    }
+/// A number below `bound`, skewed towards zero: the minimum of three draws.
+fn skewed(numbers: &mut SplitMix, bound: u64) -> u64 {
+    numbers.below(bound).min(numbers.below(bound)).min(numbers.below(bound))
 }
 
 /// Generates `count` transactions within one year, in time order.
 pub(super) fn card_transactions(count: usize, seed: u64) -> Vec<Event> {
-    let mut numbers = Numbers(seed);
+    let mut numbers = SplitMix(seed);
     let mut drawn: Vec<(i64, u64, i64)> = Vec::with_capacity(count);
     while drawn.len() < count {
-        let card = numbers.skewed(CARDS);
+        let card = skewed(&mut numbers, CARDS);
         let begin = numbers.below(YEAR_SECONDS - OUTING_SECONDS);
         let purchases = 1 + numbers.below(OUTING_MAX);
         for _ in 0..purchases.min((count - drawn.len()) as u64) {
             let time_s = YEAR_START_S + (begin + numbers.below(OUTING_SECONDS)) as i64;
-            let amount = 1 + numbers.skewed(AMOUNT_MAX) as i64;
+            let amount = 1 + skewed(&mut numbers, AMOUNT_MAX) as i64;
             let refund = numbers.below(REFUND_ONE_IN) == 0;
             drawn.push((time_s, card, if refund { -amount } else { amount }));
         }

@@ -2,7 +2,8 @@
 
 use crate::bad_input::process::{at, keystead};
 use crate::common::TIMEOUT;
-use bytes::{Buf, BufMut, Bytes};
+use crate::raw_codec::Raw;
+use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead::Grid;
 use keystead::client::{Client, ClientConfig};
@@ -10,7 +11,6 @@ use keystead::config::{Limits, NodeConfig};
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 
 /// Starts a single-peer grid with these limits and a map `m` that has an entry `k`.
@@ -113,43 +113,7 @@ async fn what_is_not_there_is_named() {
     peer.shutdown().await;
 }
 
-/// A codec that passes bytes through unchanged.
-#[derive(Clone, Copy)]
-struct Raw;
-
-impl Codec for Raw {
-    type Encode = Vec<u8>;
-    type Decode = Vec<u8>;
-    type Encoder = Raw;
-    type Decoder = Raw;
-    fn encoder(&mut self) -> Raw {
-        Raw
-    }
-    fn decoder(&mut self) -> Raw {
-        Raw
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Vec<u8>;
-    type Error = Status;
-    fn encode(&mut self, item: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&item);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = Vec<u8>;
-    type Error = Status;
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Vec<u8>>, Status> {
-        let mut item = vec![0; buffer.remaining()];
-        buffer.copy_to_slice(&mut item);
-        Ok(Some(item))
-    }
-}
-
-async fn send_raw(channel: &Channel, path: &'static str, bytes: Vec<u8>) -> Result<Vec<u8>, Status> {
+async fn send_raw(channel: &Channel, path: &'static str, bytes: Vec<u8>) -> Result<Bytes, Status> {
     let mut grpc = tonic::client::Grpc::new(channel.clone());
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = http::uri::PathAndQuery::from_static(path);

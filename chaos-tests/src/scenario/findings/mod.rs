@@ -49,12 +49,6 @@ pub struct Finding {
     pub run: Scenario,
 }
 
-/// Findings without a scenario, and why.
-pub const NOT_BUILT: [(&str, &str); 1] = [(
-    "S-1 (s-part-fuzzy, s-holds-part-before-images, s-holds-part-scan-entries)",
-    "there are no savepoints, so there is no part of one that a fuzzy scan could be taken for",
-)];
-
 /// The scenarios of this build, in the order of the findings.
 pub fn findings() -> Vec<Finding> {
     let finding = |name, finding, run| Finding { name, finding, run };

@@ -6,6 +6,7 @@
 use keystead_base::clock::Instant;
 use keystead_base::types::HotKey;
 use keystead_base::types::footprint::{Access, Footprint, Keys};
+use keystead_util::mix;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -51,7 +52,7 @@ impl Heat {
     pub(crate) fn record<'a>(&self, footprint: impl FnOnce() -> Footprint<'a>) {
         let number = self.commands.fetch_add(1, Relaxed);
         // Hash the counter so that sampling does not alias with periodic workloads.
-        let drawn = scramble(number);
+        let drawn = mix(number);
         if drawn.is_multiple_of(SAMPLE_ONE_IN) {
             self.sample(Instant::now(), number, drawn / SAMPLE_ONE_IN, footprint());
         }
@@ -122,14 +123,6 @@ fn worked_on(footprint: Footprint<'_>, drawn: u64) -> Option<(&str, &[u8])> {
         Access::Read | Access::Write => footprint.map?,
     };
     Some((of, key?))
-}
-
-/// splitmix64's last step (Steele, Lea, Flood 2014).
-fn scramble(number: u64) -> u64 {
-    let mut mixed = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    mixed ^ (mixed >> 31)
 }
 
 /// The current and the previous window.
@@ -250,7 +243,7 @@ mod tests {
         for at in 0..seconds * per_second {
             now = from + step * at as u32;
             let number = heat.commands.fetch_add(1, Relaxed);
-            let drawn = scramble(number);
+            let drawn = mix(number);
             if drawn.is_multiple_of(SAMPLE_ONE_IN) {
                 heat.sample(now, number, drawn / SAMPLE_ONE_IN, get(&key(at)).footprint());
             }

@@ -6,6 +6,7 @@
 
 use keystead_base::clock::{SystemClock, WallClock};
 use keystead_stream::{DAY, Error, Generator, HOUR, NoWatermarks, Pipeline, Subscription, Timestamp, sum};
+use keystead_util::mix;
 use serde::Deserialize;
 
 /// The uid of the stage.
@@ -45,15 +46,6 @@ enum Total {
 
 /// The user, the amount or total, and the creation time of a sampled event or else 0.
 type Event = (u64, i64, u64);
-
-/// SplitMix64.
-#[inline]
-pub(super) fn mix(number: u64) -> u64 {
-    let z = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    z ^ (z >> 31)
-}
 
 pub(super) fn define(p: &Pipeline, Arguments { events, users, total, skewed, rate }: Arguments) {
     if users == 0 || !(1..=MAX_EVENTS).contains(&events) {

@@ -1,7 +1,7 @@
 //! The kind `sample`, which `keystead dev` launches: totals of an endless stream of generated orders.
 
-use super::bench::mix;
 use keystead_stream::{Error, Generator, MapCodec, Pipeline, SECOND, ToMap, Tumbling, count};
+use keystead_util::mix;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A store's error as a coded one.
-pub(crate) fn store_error(error: &keystead_stream::Error) -> Error {
+pub(super) fn store_error(error: &keystead_stream::Error) -> Error {
     let code = match error.kind() {
         ErrorKind::Invalid => Code::InvalidRequest,
         ErrorKind::Unavailable => Code::NotReady,
@@ -38,12 +38,6 @@ pub(crate) struct Folder {
 }
 
 impl Runtime {
-    /// The store at a URL. One below the default directory gets that directory's secret options.
-    #[allow(dead_code, reason = "not every build has a caller inside the peer")]
-    pub(crate) fn open_store(&self, url: &str) -> Result<Store> {
-        Ok(Folder::open(&self.env, url)?.store)
-    }
-
     /// The URL of a directory for savepoints.
     pub(super) fn directory<'a>(&'a self, given: Option<&'a str>) -> Result<&'a str> {
         given.or(self.env.savepoints.directory.as_deref()).ok_or_else(|| {

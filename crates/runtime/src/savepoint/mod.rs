@@ -14,7 +14,6 @@ mod part;
 
 pub(super) use checkpoints::take_periodically;
 pub(super) use folder::Folder;
-pub(crate) use folder::store_error;
 pub(super) use gate::{Gate, Gates};
 pub use keystead_wire::report::{Checkpoints, Restore, SavepointInfo, SavepointProgress};
 pub(super) use operations::Operations;
@@ -54,8 +53,8 @@ impl SavepointSettings {
     /// Refuses a default directory that can never work. The store is not asked.
     pub fn check(&self) -> Result<()> {
         let Some(directory) = &self.directory else { return Ok(()) };
-        let opened =
-            folder::check_absolute(directory).and_then(|()| self.stores.open(directory).map_err(|it| store_error(&it)));
+        let opened = folder::check_absolute(directory)
+            .and_then(|()| self.stores.open(directory).map_err(|it| folder::store_error(&it)));
         opened.map(drop).map_err(|error| Error { code: Code::InvalidConfig, ..error }.at("option savepoint_dir"))
     }
 }

@@ -72,7 +72,6 @@ impl Operations {
 
 impl Runtime {
     /// Takes a savepoint, and with `stop` removes the pipeline.
-    #[allow(dead_code, reason = "not every build has a caller inside the peer")]
     pub async fn create_savepoint(&self, name: &str, directory: Option<&str>, stop: bool) -> Result<SavepointInfo> {
         let work = Work::Create { name: name.to_owned(), directory: directory.map(str::to_owned), stop };
         let id = format!("{:016x}", self.env.random.next_u64());
@@ -83,14 +82,12 @@ impl Runtime {
     }
 
     /// Launches a pipeline from a savepoint, and waits until it has loaded it.
-    #[allow(dead_code, reason = "not every build has a caller inside the peer")]
     pub async fn restore_savepoint(&self, restore: &Restore) -> Result<PipelineInfo> {
         let saved = self.perform("", &Work::Restore(restore.clone()), &Reporter::default()).await?;
         Ok(info(&find(&self.env.cluster.view(), restore.name.as_ref().unwrap_or(&saved.pipeline))?.row))
     }
 
     /// Reads a savepoint's metadata, and with `verify` every file.
-    #[allow(dead_code, reason = "not every build has a caller inside the peer")]
     pub(crate) async fn inspect_savepoint(&self, url: &str, verify: bool) -> Result<SavepointInfo> {
         self.inspect(url, verify, &Reporter::default()).await
     }

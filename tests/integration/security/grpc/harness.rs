@@ -1,7 +1,8 @@
 //! Peers as processes, and gRPC calls without a client's retries.
 
+use crate::raw_codec::Raw;
 use base64::Engine;
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use futures::StreamExt;
 use grid_proto::keystead::v1;
 use keystead::client::{Client, ClientConfig, ConnectOptions};
@@ -10,7 +11,6 @@ use prost::Message;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
@@ -153,44 +153,6 @@ pub fn get(map: &str) -> v1::GetRequest {
 pub fn assert_refused<T: std::fmt::Debug>(outcome: Result<T, Status>, code: Code, reason: &str) {
     let status = outcome.expect_err(reason);
     assert!(status.code() == code && status.message().contains(reason), "expected {code:?}, {reason:?}: {status:?}");
-}
-
-/// Passes messages as they are.
-#[derive(Clone, Copy)]
-struct Raw;
-
-impl Codec for Raw {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Raw;
-    type Decoder = Raw;
-
-    fn encoder(&mut self) -> Raw {
-        Raw
-    }
-
-    fn decoder(&mut self) -> Raw {
-        Raw
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
 }
 
 pub struct Connection(Channel);

@@ -8,6 +8,7 @@ use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source};
 use crate::tables::{Capabilities, Table};
 use keystead_stream::engine::Kind;
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
+use keystead_util::{SplitMix, mix};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -216,15 +217,11 @@ impl Generator {
     }
 }
 
-/// SplitMix64. Its output must not change between releases, or a replay after an upgrade would differ.
-struct Random(u64);
+struct Random(SplitMix);
 
 impl Random {
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ mixed >> 31
+        self.0.next_u64()
     }
 
     fn up_to(&mut self, most: u64) -> u64 {
@@ -353,7 +350,7 @@ impl BatchReader for Reader {
             }
             for (slot, at) in self.read.iter().enumerate() {
                 let (generator, seed) = &spec.generators[*at];
-                let mut random = Random(seed ^ Random(number).next());
+                let mut random = Random(SplitMix(seed ^ mix(number)));
                 self.columns.set(slot, generator.value(number, time, &mut random)?);
             }
             self.columns.end_unchecked_row(Kind::Insert);

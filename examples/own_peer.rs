@@ -1,4 +1,4 @@
-//! A custom peer: the equivalent of `keystead start`, with a job task registered.
+//! A custom peer: the equivalent of `keystead start`, with a background task registered.
 //!
 //! Run `cargo run --example own_peer -- NAME LISTEN SEED,SEED,SEED DIRECTORY [PARTITIONS]` on every peer. Then, with
 //! the endpoint of one of them:

@@ -7,7 +7,7 @@ mod grid;
 mod log;
 
 pub use crowd::crowd;
-pub use findings::{Finding, NOT_BUILT, findings};
+pub use findings::{Finding, findings};
 pub use gossip::gossip;
 pub use grid::{
     apart, catch_up, damaged_log, elastic, grid, grid_on_lying_disks, harsh, harsh_moving, idle, late_proposals,

@@ -17,7 +17,7 @@ use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use std::io::Write;
 
-/// An embedded data-grid node, and the client for it.
+/// An embedded data grid and stream processor: a peer, and the client for it.
 #[derive(Debug, Parser)]
 #[command(
     name = "keystead",
@@ -87,10 +87,10 @@ pub(crate) enum Command {
     WordCount(Remote<args::WordCountArgs>),
     /// Show a map's entries with the largest numbers
     TopK(Remote<args::TopKArgs>),
-    /// Start, show or cancel a job task
+    /// Start, show or cancel a background task
     #[command(after_help = "Example:\n  keystead job start rebuild --key customer-7 --wait")]
     Job(RemoteGroup<args::JobCommand>),
-    /// List the job tasks
+    /// List the background tasks; SQL's jobs are pipelines
     Jobs(Remote<args::JobsArgs>),
     /// Cancel a submission by its id
     Cancel(Remote<args::CancelArgs>),

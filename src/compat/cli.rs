@@ -16,7 +16,7 @@ use crate::error::Result;
 use clap::{Parser, Subcommand};
 use std::io::Write;
 
-/// An embedded data-grid node, and the client for it.
+/// An embedded data grid and stream processor: a peer, and the client for it.
 #[derive(Debug, Parser)]
 #[command(
     name = "keystead",
@@ -94,10 +94,10 @@ pub enum Command {
     WordCount(WordCountArgs),
     /// Show a map's entries with the largest numbers
     TopK(TopKArgs),
-    /// Start, show or cancel a job task
+    /// Start, show or cancel a background task
     #[command(subcommand, after_help = "Example:\n  keystead job start rebuild --key customer-7 --wait")]
     Job(JobCommand),
-    /// List the job tasks
+    /// List the background tasks; SQL's jobs are pipelines
     Jobs(JobsArgs),
     /// Cancel a submission by its id
     Cancel(CancelArgs),

@@ -134,7 +134,7 @@ impl GridBuilder {
         self
     }
 
-    /// Keeps state in RAM and checkpoints it to snapshot files in a temporary directory that is removed with the peer.
+    /// Keeps state in RAM and writes it back to files in a temporary directory that is removed with the peer.
     /// For tests and caches.
     #[must_use]
     pub fn memory(mut self) -> Self {
@@ -166,7 +166,7 @@ impl GridBuilder {
         self.register(|registry| registry.register(name, handler))
     }
 
-    /// Registers a partition task: a broadcast runs it once on each partition.
+    /// Registers a partition task, which [`Grid::broadcast`] runs once on every partition.
     #[must_use]
     pub fn partition_task<In, Out, F>(self, name: &str, handler: F) -> Self
     where
@@ -177,8 +177,8 @@ impl GridBuilder {
         self.register(|registry| registry.register_partition(name, handler))
     }
 
-    /// Registers a job task: it runs on a partition's leader, may take long, and is restarted on another peer if its
-    /// peer fails.
+    /// Registers a background task: it runs on a partition's leader, may take long, and is restarted on another peer if
+    /// its peer fails.
     #[must_use]
     pub fn job<In, Out, F, R>(self, name: &str, handler: F) -> Self
     where
@@ -280,7 +280,7 @@ impl GridBuilder {
         self
     }
 
-    /// Disk space for the log, in bytes: at least 128 MiB, 2 GiB by default. The peer checkpoints and purges early
+    /// Disk space for the log, in bytes: at least 128 MiB, 2 GiB by default. The peer writes back and purges early
     /// enough to stay below it, provided it holds about five seconds of writes.
     #[must_use]
     pub fn log_limit(mut self, bytes: u64) -> Self {

@@ -190,7 +190,7 @@ impl Grid {
         self.own_client().await?.scatter_typed(name, input).await
     }
 
-    /// Runs a job task on the leader of its key's partition and waits for it to finish.
+    /// Runs a background task on the leader of its key's partition and waits for it to finish.
     ///
     /// # Errors
     /// As [`Client::run_job`] and [`Grid::client`].

@@ -102,7 +102,7 @@ codes! {
     NewerSchema = 2011, Conflict, Never, "upgrade this program, or let it accept the newer schema if its new fields may be ignored";
     /// A value's bytes are not what the reader expects.
     ValueMismatch = 2012, Conflict, Never, "read it with the type that wrote it, or give newer fields a default";
-    /// No such job task: never started, or its result is no longer kept.
+    /// No such background task: never started, or its result is no longer kept.
     NoSuchJob = 2020, NotFound, Never, "`keystead jobs` lists the known jobs";
     /// A map is at its limit and may not evict, or the write is larger than all of it.
     MapFull = 2030, Exhausted, Never, "delete entries, or create a map with a higher limit or with eviction lru or lfu";
@@ -156,7 +156,7 @@ codes! {
     TaskCancelled = 4008, UserCode, Never, "submit it again if it is still needed";
     /// A task on all partitions failed on some.
     PartitionsFailed = 4009, UserCode, Never, "see the first failure; request a partial result if some partitions are enough";
-    /// A job task was started several times, and its peer was lost each time.
+    /// A background task was started several times, and its peer was lost each time.
     JobGaveUp = 4010, UserCode, Never, "check whether the job crashes its peers; start it again under another id";
 
     /// The disk failed; the peer stops.

@@ -1,4 +1,4 @@
-//! Starting, monitoring and cancelling job tasks.
+//! Starting, monitoring and cancelling background tasks.
 
 use super::Client;
 use super::compute::{decode, encode};
@@ -26,8 +26,8 @@ fn job(reply: v1::JobReply) -> Result<JobInfo> {
 }
 
 impl Client {
-    /// Starts a job task at the leader of its key's partition, with a total time limit of `time`. Returns once the job
-    /// is committed; it then runs at least once despite failures.
+    /// Starts a background task at the leader of its key's partition, with a total time limit of `time`. Returns once
+    /// the job is committed; it then runs at least once despite failures.
     ///
     /// # Errors
     /// `Overloaded` when the partition holds too many jobs, or another error from the grid.
@@ -66,7 +66,7 @@ impl Client {
         }
     }
 
-    /// Returns the current state of a job task.
+    /// Returns the current state of a background task.
     ///
     /// # Errors
     /// `NoSuchJob`, or another error from the grid.
@@ -75,7 +75,7 @@ impl Client {
         self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await.and_then(job)
     }
 
-    /// Requests cancellation of a job task.
+    /// Requests cancellation of a background task.
     ///
     /// # Errors
     /// `NoSuchJob`, or another error from the grid.
@@ -85,7 +85,7 @@ impl Client {
         self.ask_tasks(Instant::now() + self.shared.config.deadline, ask).await.and_then(job)
     }
 
-    /// Lists all known job tasks, oldest first.
+    /// Lists all known background tasks, oldest first.
     ///
     /// # Errors
     /// The grid's error.
@@ -95,7 +95,7 @@ impl Client {
         reply.jobs.into_iter().map(wire::job_from_wire).collect()
     }
 
-    /// Waits for a job task to end, calling `seen` with its state at each poll.
+    /// Waits for a background task to end, calling `seen` with its state at each poll.
     ///
     /// # Errors
     /// As [`Client::job`]; `DeadlineExceeded` when it has not ended within `at_most`.
@@ -115,7 +115,7 @@ impl Client {
         }
     }
 
-    /// Runs a job task with a typed payload and result, and waits for it to end.
+    /// Runs a background task with a typed payload and result, and waits for it to end.
     ///
     /// # Errors
     /// As [`Client::start_job`] and [`Client::wait_job`], or the job's own error.

@@ -28,11 +28,11 @@ pub enum TableId {
     Partition = 4,
     /// Tombstones of dropped maps; partition-wide.
     Dropped = 5,
-    /// Job tasks; partition-wide.
+    /// Background tasks; partition-wide.
     Job = 9,
 }
 
-/// The row of a job task; partition-wide, its id begins with its slot.
+/// The row of a background task; partition-wide, its id begins with its slot.
 pub fn job_row(job: JobId) -> Bytes {
     let mut row = start(PARTITION_WIDE, TableId::Job, 0, 8);
     row.put_u64(job.0);

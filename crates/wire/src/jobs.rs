@@ -1,4 +1,4 @@
-//! Converts job tasks to and from protobuf.
+//! Converts background tasks to and from protobuf.
 
 use super::values::{bad, check_key, check_name, check_size, payload_from_wire, payload_to_wire};
 use super::{error_from_wire, error_to_wire};
@@ -17,7 +17,7 @@ const DEFAULT_TIME_MS: u64 = 3_600_000;
 /// # Errors
 /// `InvalidRequest`, `InvalidName`, `TooLarge`, `TaskCodec`.
 pub fn start_job_from_wire(request: v1::StartJobRequest, limits: &Limits) -> Result<StartJob> {
-    check_name("job task", &request.name)?;
+    check_name("background task", &request.name)?;
     check_key("key", &request.key, limits)?;
     let payload = payload_from_wire(request.payload)?;
     check_size("payload", payload.data.len(), limits.max_payload_bytes)?;

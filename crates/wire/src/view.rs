@@ -52,7 +52,7 @@ impl<'a> MapView<'a> {
     }
 }
 
-/// A job task without its outcome, which the REST API and the command line show differently.
+/// A background task without its outcome, which the REST API and the command line show differently.
 #[derive(Debug, Serialize)]
 pub struct JobView<'a> {
     id: String,

@@ -42,7 +42,7 @@ pub struct BroadcastArgs {
     /// Overall timeout in seconds
     #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=60))]
     pub within: u32,
-    /// An id for cancelling the broadcast [default: random, and printed]
+    /// An id for cancelling it [default: random, and printed]
     #[arg(long)]
     pub id: Option<u64>,
     /// Connection and output options.
@@ -53,12 +53,12 @@ pub struct BroadcastArgs {
 /// `job`.
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
-    /// Start a job task and print its id
+    /// Start a background task and print its id
     Start(JobStartArgs),
-    /// Show a job task
+    /// Show a background task
     #[command(after_help = "Example:\n  keystead job status 1a2b00c3d4e5f607")]
     Status(JobArgs),
-    /// Request cancellation of a job task
+    /// Request cancellation of a background task
     #[command(after_help = "Example:\n  keystead job cancel 1a2b00c3d4e5f607")]
     Cancel(JobArgs),
 }
@@ -67,18 +67,18 @@ pub enum JobCommand {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead job start rebuild --key customer-7 --payload '{\"days\":7}' --wait")]
 pub struct JobStartArgs {
-    /// The job task's registered name
+    /// The background task's registered name
     pub name: String,
-    /// The key whose partition leader runs the job
+    /// The key whose partition leader runs it
     #[arg(long, allow_hyphen_values = true)]
     pub key: String,
-    /// The job's input, as JSON
+    /// Its input, as JSON
     #[arg(long, default_value = "null", allow_hyphen_values = true)]
     pub payload: String,
     /// Overall time limit in seconds
     #[arg(long, default_value_t = 3600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub time: u32,
-    /// Wait for the job to finish, show its progress and print its result
+    /// Wait for it to finish, show its progress and print its result
     #[arg(long)]
     pub wait: bool,
     /// Connection and output options.
@@ -89,7 +89,7 @@ pub struct JobStartArgs {
 /// `job status`, `job cancel`.
 #[derive(Debug, Args)]
 pub struct JobArgs {
-    /// The job's id, as `job start` and `jobs` print it
+    /// The background task's id, as `job start` and `jobs` print it
     #[arg(value_parser = job_id)]
     pub id: crate::types::JobId,
     /// Connection and output options.

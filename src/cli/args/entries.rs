@@ -126,10 +126,10 @@ pub struct KeyArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
     pub key: String,
-    /// Read from the contacted peer's replica of a replicated map
+    /// Read from the contacted peer's copy of a replicated map
     #[arg(long, conflicts_with = "affinity")]
     pub local: bool,
-    /// With --local: wait until the replica has reached this revision, for example to read your own write
+    /// With --local: wait until the copy has reached this revision, for example to read your own write
     #[arg(long, value_name = "REVISION", requires = "local", default_value_t = 0)]
     pub at_least: u64,
     /// How fresh the value must be

@@ -8,8 +8,8 @@ use std::time::Duration;
 /// `create-map`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Limits are of the whole map; each partition enforces an equal share, which must be at least
-64 entries and 64 KiB. Use --replicated for a smaller limit: it is then exact.
+Limits are of the whole map; each partition enforces an equal share. A share below 64 entries
+or 64 KiB is rounded up, with a warning. Use --replicated for a small limit: it is then exact.
 
 Example:
   keystead create-map sessions --ttl 30m --max-bytes 64MiB --eviction lru")]
@@ -37,7 +37,7 @@ pub struct CreateMapArgs {
     /// Eviction policy at a limit: none, lru or lfu; with none, writes are refused
     #[arg(long, value_name = "HOW", default_value = "none", value_parser = eviction)]
     pub eviction: Eviction,
-    /// Keep a replica of the map on every peer, for local reads
+    /// Keep a copy of the map on every peer, for local reads
     #[arg(long)]
     pub replicated: bool,
     /// Connection and output options.

@@ -68,7 +68,7 @@ pub struct StartArgs {
     /// Address advertised to clients and peers [default: the listen address]
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
-    /// Address for /healthz, /readyz and /metrics [default: disabled]
+    /// Address for the console, the REST API, /healthz, /readyz and /metrics [default: disabled]
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
     /// Addresses to find the grid by, in any order; a name stands for all its addresses

@@ -68,9 +68,9 @@ pub(crate) fn check(text: &str) -> Result<(String, Option<u64>), String> {
 /// `scan`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Entries are ordered by partition, slot and key. Each page is consistent, but the whole scan only with --snapshot. \
-     With --limit, one page is printed, followed by the token of the next.\n\nExample:\n  keystead scan orders \
-     --prefix 2026- --limit 100"
+    after_help = "Entries are ordered by partition, slot and key. Each partition's part of a page is consistent, and \
+     the whole scan only with --snapshot. With --limit, one page is printed, followed by the token of the \
+     next.\n\nExample:\n  keystead scan orders --prefix 2026- --limit 100"
 )]
 pub struct ScanArgs {
     /// The map

@@ -1,4 +1,4 @@
-//! Job tasks: states, progress, cancellation, time limits and leader failover.
+//! Background tasks: states, progress, cancellation, time limits and leader failover.
 
 use crate::common::TIMEOUT;
 use crate::tasks::grid::{Latch, fill, json, start_three};

@@ -1,6 +1,6 @@
-//! Job tasks that leave a mark for each step of each attempt. A finished job keeps the result of its last attempt;
-//! attempt numbers only increase; no attempt overwrites a later one's progress; each step of an attempt runs once, in
-//! order; and a job cancelled before it starts never runs.
+//! Background tasks that leave a mark for each step of each attempt. A finished job keeps the result of its last
+//! attempt; attempt numbers only increase; no attempt overwrites a later one's progress; each step of an attempt runs
+//! once, in order; and a job cancelled before it starts never runs.
 
 use super::clients::{check_error, connect, create_maps, decode_list, is_unknown, until_answered};
 use super::peer::{KEEP, LISTS};

@@ -1,4 +1,4 @@
-//! Tasks, scatters and job tasks.
+//! Tasks, scatters and background tasks.
 
 use super::call::Call;
 use super::reply::{self, Failure, Reply, error_json, invalid};

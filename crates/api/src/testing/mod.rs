@@ -67,7 +67,7 @@ pub struct FakePeer {
     pub broadcast_answers: Mutex<VecDeque<Vec<keystead_node::PartitionAnswer>>>,
     /// Ids that were cancelled.
     pub cancelled: Mutex<Vec<u64>>,
-    /// Job tasks.
+    /// Background tasks.
     pub jobs: Mutex<BTreeMap<JobId, JobInfo>>,
 }
 

@@ -1,4 +1,4 @@
-//! Tests broadcasts, scatters, job tasks and cancellation over real connections, against an in-memory grid.
+//! Tests broadcasts, scatters, background tasks and cancellation over real connections, against an in-memory grid.
 
 use super::channel;
 use crate::testing::{FakePeer, World};

@@ -38,7 +38,7 @@ pub struct Limits {
     pub max_deadline_ms: u32,
     /// Longest time that a scatter may take, in milliseconds. Default 10 min.
     pub max_scatter_deadline_ms: u32,
-    /// Longest time that a job task may take, in milliseconds. Default a day.
+    /// Longest time that a background task may take, in milliseconds. Default a day.
     pub max_job_time_ms: u64,
     /// History of changes that is kept per partition for watches, in bytes. Default 64 MiB. Applies while the
     /// partition is watched and for 10 minutes afterwards. Otherwise it keeps its last 2 s of changes, or an equal

@@ -11,7 +11,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Backend {
-    /// RAM only, with checkpoints in snapshot files.
+    /// RAM only, with its stored rows in files.
     Memory,
     /// RAM in front of sled.
     #[default]

@@ -1,5 +1,5 @@
-//! Types of job tasks, for requests, rows and replies. A job is a row in the partition of its key's slot, and its id
-//! starts with that slot.
+//! Types of background tasks, for requests, rows and replies. A job is a row in the partition of its key's slot, and
+//! its id starts with that slot.
 
 use super::{NodeId, Slot, TaskPayload};
 use crate::error::Error;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// A job task: the slot in the upper 16 bits, a random number below. Shown as 16 hex digits.
+/// A background task: the slot in the upper 16 bits, a random number below. Shown as 16 hex digits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct JobId(pub u64);
@@ -73,7 +73,7 @@ impl JobState {
     }
 }
 
-/// A job task, as its partition keeps it. Times are the partition's, Unix milliseconds.
+/// A background task, as its partition keeps it. Times are the partition's, Unix milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobInfo {
     /// The job's id.

@@ -95,9 +95,9 @@ pub enum ReplyBody {
     },
     /// A task's result.
     Task(TaskPayload),
-    /// A job task's current state.
+    /// A background task's current state.
     Job(Box<JobInfo>),
-    /// A partition's job tasks, without payloads and large results.
+    /// A partition's background tasks, without payloads and large results.
     Jobs(Vec<JobInfo>),
     /// The reply to a barrier: the newest revision that the leader had applied. Between peers only.
     Revision(u64),

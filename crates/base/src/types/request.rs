@@ -194,7 +194,7 @@ pub enum Op {
         /// A slot of the partition.
         slot: Slot,
     },
-    /// A lifecycle step of one job task, or of all in a partition.
+    /// A lifecycle step of one background task, or of all in a partition.
     Job {
         /// A slot of the partition: the job's own.
         slot: Slot,

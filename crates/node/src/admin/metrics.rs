@@ -208,7 +208,7 @@ fn readings(node: &Node) -> Vec<Reading> {
         ("memory_limit_bytes", "RAM limit for the state in bytes; 0 if unlimited", memory.limit().unwrap_or(0), false),
         ("memory_used_bytes", "Bytes of RAM used by the state, including overhead", memory.used(), false),
         ("memory_shortages", "Times that the whole process has exceeded the limit", PROCESS_MEMORY.shortages(), true),
-        ("memory_changed_bytes", "Bytes of RAM used by rows that are not checkpointed yet", memory.dirty(), false),
+        ("memory_changed_bytes", "Bytes of RAM used by rows that are not written back yet", memory.dirty(), false),
         ("memory_evicted_values", "Values evicted from RAM", memory.stats.evicted.load(Relaxed), true),
         ("memory_cold_reads", "Values read from disk", memory.stats.cold_reads.load(Relaxed), true),
         (
@@ -315,7 +315,7 @@ fn readings(node: &Node) -> Vec<Reading> {
             true,
         ),
         ("task_cancellations", "Task cancellations received by this peer", node.hosting.cancelled.count(), true),
-        ("job_tasks_running", "Job tasks running on this peer", node.jobs.count() as u64, false),
+        ("job_tasks_running", "Background tasks running on this peer", node.jobs.count() as u64, false),
         ("scatter_steps", "Scatter steps run on this peer", node.mapper.steps.load(Relaxed), true),
         ("task_threads_stuck", "Threads stuck in user code", tasks.stuck_threads() as u64, false),
         ("task_state_reads_local", "Entries that tasks read from local state", tasks.state_reads(), true),

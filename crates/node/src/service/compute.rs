@@ -1,4 +1,5 @@
-//! The service interface for user code that is not routed by a key: broadcasts, scatters, job tasks and cancellations.
+//! The service interface for user code that is not routed by a key: broadcasts, scatters, background tasks and
+//! cancellations.
 
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
@@ -65,16 +66,17 @@ pub trait ComputeService: Send + Sync + 'static {
     /// `NotReady` if the peer does not know its grid's partitions yet.
     async fn scatter(&self, request: Scatter) -> Result<mpsc::Receiver<ScatterEvent>>;
 
-    /// Starts a job task on the leader of its key's partition. If the job already exists, returns its current state.
+    /// Starts a background task on the leader of its key's partition. If the job already exists, returns its current
+    /// state.
     async fn start_job(&self, job: StartJob) -> Result<JobInfo>;
 
-    /// The current state of a job task.
+    /// The current state of a background task.
     async fn job(&self, id: JobId) -> Result<JobInfo>;
 
-    /// All known job tasks, ordered by submission time and id.
+    /// All known background tasks, ordered by submission time and id.
     async fn jobs(&self) -> Result<Vec<JobInfo>>;
 
-    /// Requests the cancellation of a job task.
+    /// Requests the cancellation of a background task.
     async fn cancel_job(&self, id: JobId) -> Result<JobInfo>;
 
     /// Cancels everything submitted under an id. Work that has not started does not run, and the writes of running work

@@ -1,5 +1,5 @@
-//! One attempt of a job task. A committed step begins it, it runs on its own thread, and another committed step ends
-//! it.
+//! One attempt of a background task. A committed step begins it, it runs on its own thread, and another committed step
+//! ends it.
 
 use super::jobs::Jobs;
 use keystead_base::clock::{self, Instant, run_future};

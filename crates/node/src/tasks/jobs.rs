@@ -1,5 +1,5 @@
-//! Runs job tasks on this peer: starts those whose partitions it leads, cancels those whose leadership it lost, and
-//! persists their progress and outcomes.
+//! Runs background tasks on this peer: starts those whose partitions it leads, cancels those whose leadership it lost,
+//! and persists their progress and outcomes.
 //!
 //! Each attempt runs on its own thread. State changes are steps, which the partition's executor commits like any write.
 //! The job rows in the partition are the source of truth: the next leader restarts any attempt that is lost here.
@@ -39,7 +39,7 @@ struct Running {
     cancellation: CancellationToken,
 }
 
-/// The job tasks of a peer.
+/// The background tasks of a peer.
 pub struct Jobs {
     pub(crate) hosting: Arc<Hosting>,
     pub(crate) router: Arc<Router>,

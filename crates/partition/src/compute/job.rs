@@ -1,4 +1,4 @@
-//! A job task's view of the grid: client-style access, plus local reads of its own partition.
+//! A background task's view of the grid: client-style access, plus local reads of its own partition.
 //!
 //! A job is asynchronous and runs on its own thread, outside the executor. It writes through individually atomic
 //! commands, under one session per attempt. If its peer loses the partition's leadership, the job restarts on the next
@@ -76,7 +76,7 @@ pub fn cut(mut text: String, bytes: usize) -> String {
     text
 }
 
-/// A job task's view of the grid. Clones share the same state.
+/// A background task's view of the grid. Clones share the same state.
 #[derive(Clone)]
 pub struct JobContext {
     identity: Arc<JobIdentity>,

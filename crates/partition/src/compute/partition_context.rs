@@ -1,7 +1,8 @@
 //! A partition task's view of the grid: all slots of its partition.
 //!
 //! Like any task, it runs in the partition's turn, blocks the partition's other commands and has the same deadline, so
-//! it is meant for short work. To read a large partition, use a scatter or a job task, which run outside the turn.
+//! it is meant for short work. To read a large partition, use a scatter or a background task, which run outside the
+//! turn.
 
 use super::TaskContext;
 use super::context::Entries;

@@ -60,7 +60,7 @@ impl Work {
         match self {
             Work::Key(_) => ("a keyed task", "submit it by a key: `keystead task`"),
             Work::Partition(_) => ("a partition task", "run it on all partitions: `keystead broadcast`"),
-            Work::Job(_) => ("a job task", "start it: `keystead job start`"),
+            Work::Job(_) => ("a background task", "start it: `keystead job start`"),
             Work::Scatter(_) => ("a scatter", "run it on all partitions: `keystead scatter`"),
         }
     }
@@ -174,8 +174,8 @@ impl Registry {
         self.insert(name, Work::Scatter(Arc::new(scatter)))
     }
 
-    /// Registers a job task: it runs on a partition's leader, may take long, and is restarted on another peer if its
-    /// peer fails.
+    /// Registers a background task: it runs on a partition's leader, may take long, and is restarted on another peer if
+    /// its peer fails.
     ///
     /// # Errors
     /// `InvalidName` if the name is invalid or already taken.
@@ -244,7 +244,7 @@ impl Registry {
 pub type RunningJob = BoxFuture<'static, Result<TaskPayload>>;
 
 impl Registry {
-    /// Whether a name is a job task's.
+    /// Whether a name is a background task's.
     ///
     /// # Errors
     /// `NoSuchTask`, `InvalidRequest`.

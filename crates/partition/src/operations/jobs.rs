@@ -1,4 +1,4 @@
-//! The state machine of job tasks: a pure function from a step and the current rows to a reply and row writes.
+//! The state machine of background tasks: a pure function from a step and the current rows to a reply and row writes.
 //!
 //! Only the latest attempt's steps have an effect, which fences attempts on peers that lost leadership.
 

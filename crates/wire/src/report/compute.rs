@@ -1,4 +1,4 @@
-//! Broadcasts, scatters and job tasks: what a client asks for, and the answers.
+//! Broadcasts, scatters and background tasks: what a client asks for, and the answers.
 
 use bytes::Bytes;
 use keystead_base::error::{Error, Result};
@@ -86,7 +86,7 @@ pub struct ScatterAnswer {
     pub failed: Vec<(PartitionId, Error)>,
 }
 
-/// A request to start a job task.
+/// A request to start a background task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartJob {
     /// The registered name.

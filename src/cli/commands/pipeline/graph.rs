@@ -35,7 +35,7 @@ pub(crate) struct GraphArgs {
     #[arg(value_parser = PossibleValuesParser::new(Algorithm::ALL.map(|(name, _)| name))
         .try_map(|name| Algorithm::named(&name).ok_or("no such algorithm")))]
     algorithm: Algorithm,
-    /// Write the result to this new map, which SQL reads as a table. Ctrl-C then leaves the job running
+    /// Write the result to this new map, which SQL reads as a table. Ctrl-C then leaves the pipeline running
     #[arg(long, value_name = "MAP")]
     into: Option<String>,
     /// How many blocks the vertices are divided into, from 1 to 384 [default: 24]

@@ -59,7 +59,7 @@ fn describe(setting: Setting) -> [&'static str; 4] {
             "allow-files",
             "DIRS",
             SECURITY,
-            "Directories that SQL, pipelines and backups may use [default: none with TLS, else any]",
+            "Directories that SQL, pipelines and backups may use [default: none with TLS unless --insecure, else any]",
         ],
         Setting::AllowUrls => [
             "allow-urls",

@@ -1,4 +1,4 @@
-"""Measures Python functions on one peer with default settings and its data in TMPDIR. Needs the package keystead."""
+"""Measures Python functions on one peer with default settings and its data in TMPDIR. Needs keystead[functions]."""
 
 import argparse
 import socket

@@ -39,7 +39,7 @@ def java(run: Run, folder: str) -> list[str]:
     return ["java", f"-Djava.io.tmpdir={run.work}", "-cp", f"{classes}:{path}"]
 
 
-def python(run: Run, name: str, requirement: str | Path) -> Path:
+def python(run: Run, name: str, requirement: str) -> Path:
     """Returns the interpreter of a venv with the requirement. pip installs a folder anew each time."""
     interpreter = CACHE / name / "bin/python"
     if not interpreter.exists():

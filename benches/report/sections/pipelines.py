@@ -72,7 +72,7 @@ def graphs(run: Run) -> None:
 def functions(run: Run) -> None:
     run.need("java")
     run.note_version("Java", "java", "--version")
-    ours = install.python(run, "client", ROOT / "clients/python")
+    ours = install.python(run, "client", f"{ROOT}/clients/python[functions]")
     theirs = install.python(run, "pyflink", f"apache-flink=={PYFLINK}")
     run.note_version("Python", ours, "--version")
     run.result.versions["PyFlink"] = PYFLINK

@@ -1,0 +1,275 @@
+"""What 0.1.1 lacks. In mid-upgrade each feature must work, or be refused without an effect. Afterwards it must work."""
+
+import json
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+import redis
+import redis_load
+import sql_load
+from peers import CommandError, Grid, eventually, say
+
+# An upgraded peer's refusal must name the upgrade, or be the reply that 0.1.1 gives.
+CLEAR_REFUSAL = re.compile(r"upgrade|0\.1\.1|same slot|non local key")
+FILES = "'connector' = 'filesystem', 'format' = 'csv'"
+BATCH_MODE = "SET 'execution.runtime-mode' = 'batch'"
+# Enough keys to reach partitions with old and with new leaders.
+SPREAD = range(12)
+
+
+@dataclass(frozen=True)
+class Site:
+    """The peer that is asked, and a name for what one attempt creates."""
+
+    grid: Grid
+    peer: int
+    name: str
+
+    @property
+    def is_upgraded(self) -> bool:
+        return self.grid.programs[self.peer] == self.grid.new
+
+    @property
+    def keys(self) -> list[str]:
+        return [f"{self.name}:{number}" for number in SPREAD]
+
+    def redis(self, *commands: Sequence[object]) -> Any:
+        """Sends commands over one plain connection, and returns the last reply."""
+        with redis_load.connect(self.grid, self.peer, single_connection_client=True) as client:
+            return [client.execute_command(*command) for command in commands][-1]
+
+    def run(self, *arguments: object) -> str:
+        return self.grid.run(self.grid.new, *arguments, peer=self.peer)
+
+    def sql(self, script: str) -> list[str]:
+        return self.grid.sql(self.grid.new, script, self.peer)
+
+    def file(self, suffix: str, text: str) -> str:
+        path = self.grid.folder / f"{self.name}{suffix}"
+        path.write_text(text)
+        return str(path)
+
+
+def same(found: object, expected: object) -> None:
+    assert found == expected, f"{found!r} is not {expected!r}"
+
+
+def no_effect(site: Site, was_used: bool) -> None:
+    """For features that store nothing, whose answer is the whole result."""
+
+
+@dataclass(frozen=True)
+class Feature:
+    name: str
+    use: Callable[[Site], object]
+    # Checks through any peer what the attempt has left, given whether it was accepted.
+    check: Callable[[Site, bool], None] = no_effect
+    attempts: int = 1
+
+
+def check_keys(site: Site, was_used: bool) -> None:
+    same(site.redis(["MGET", *site.keys]), ["1" if was_used else None] * len(SPREAD))
+
+
+def multi(site: Site) -> None:
+    with redis_load.connect(site.grid, site.peer) as client:
+        transaction = client.pipeline(transaction=True)
+        for key in site.keys:
+            transaction.incr(key)
+        same(transaction.execute(), [1] * len(SPREAD))
+
+
+def script(site: Site) -> None:
+    site.redis(["EVAL", "for _, key in ipairs(KEYS) do redis.call('INCR', key) end", len(SPREAD), *site.keys])
+
+
+def undeclared_keys(site: Site) -> None:
+    site.redis(["EVAL", "for _, key in ipairs(ARGV) do redis.call('INCR', key) end", 1, site.keys[0], *site.keys])
+
+
+def check_database(site: Site, was_used: bool) -> None:
+    check_keys(site, False)
+    if site.is_upgraded and was_used:
+        same(site.redis(["SELECT", 1], ["MGET", *site.keys]), ["1"] * len(SPREAD))
+
+
+def function(site: Site) -> None:
+    body = f"redis.register_function('{site.name}', function(keys) return redis.call('INCR', keys[1]) end)"
+    site.redis(["FUNCTION", "LOAD", f"#!lua name={site.name}\n{body}"])
+    same([site.redis(["FCALL", site.name, 1, key]) for key in site.keys], [1] * len(SPREAD))
+
+
+def field_expiry(site: Site) -> None:
+    site.redis(["HSET", site.name, "brief", 1, "lasting", 2])
+    same(site.redis(["HPEXPIRE", site.name, 1, "FIELDS", 1, "brief"]), [1])
+
+
+def check_fields(site: Site, was_used: bool) -> None:
+    expected = {"lasting": "2"} if was_used else {"brief": "1", "lasting": "2"}
+    eventually(lambda: same(site.redis(["HGETALL", site.name]), expected))
+
+
+def transaction(site: Site) -> None:
+    site.run("create-map", site.name, "--values", "i64")
+    site.run("commit", *(word for key in site.keys for word in ("incr", site.name, key, 1)))
+
+
+def check_transaction(site: Site, was_used: bool) -> None:
+    entries = [json.loads(line) for line in site.run("scan", site.name, "--json").splitlines()]
+    same({entry["key"]: entry["value"] for entry in entries}, dict.fromkeys(site.keys if was_used else [], 1))
+
+
+def snapshot(site: Site) -> None:
+    same(sorted(site.run("scan", "text", "--snapshot").splitlines()), sorted(site.run("scan", "text").splitlines()))
+
+
+def table(site: Site) -> None:
+    site.sql(f"""CREATE TABLE {site.name} (id INT PRIMARY KEY, n INT);
+        INSERT INTO {site.name} VALUES (1, 10), (2, 20), (3, 30)""")
+    site.sql(f"BEGIN; UPDATE {site.name} SET n = n + 1; DELETE FROM {site.name} WHERE id = 2; COMMIT")
+
+
+def check_table(site: Site, was_used: bool) -> None:
+    if was_used:
+        same(site.sql(f"SELECT * FROM {site.name} ORDER BY id"), ["1,11", "3,31"])
+    else:
+        assert site.name not in site.sql("SHOW TABLES"), "the refused table exists"
+
+
+def graph_job(site: Site) -> None:
+    edges = site.file(".csv", "source,target\n1,2\n2,3\n7,8\n")
+    rows = map(json.loads, site.run("graph", "connected-components", "--file", edges, "--json").splitlines())
+    same({int(row["vertex"]): int(row["component"]) for row in rows}, {1: 1, 2: 1, 3: 1, 7: 7, 8: 7})
+
+
+def graph_into_map(site: Site) -> None:
+    edges = site.file(".csv", "source,target\n1,2\n2,3\n3,1\n3,4\n")
+    site.run("graph", "triangle-count", "--file", edges, "--into", site.name)
+
+
+def check_triangles(site: Site, was_used: bool) -> None:
+    if not was_used:
+        assert site.name not in site.run("maps") + site.run("pipeline", "list"), "the refused job has left something"
+    else:
+        same(site.sql(f"SELECT vertex, triangles FROM {site.name} ORDER BY vertex"), ["1,1", "2,1", "3,1", "4,0"])
+
+
+def graph_query(site: Site) -> None:
+    edges = "(SELECT * FROM (VALUES (1, 2), (2, 3), (7, 8)) AS e (a, b))"
+    same(site.sql(f"SELECT vertex, distance FROM SHORTEST_PATHS({edges}, start => 1) WHERE vertex = 3"), ["3,2.0"])
+
+
+def recursive_query(site: Site) -> None:
+    rounds = "SELECT COUNT(*) AS n FROM maps.text UNION ALL SELECT n + 1 FROM up WHERE n < 6"
+    same(site.sql(f"WITH RECURSIVE up AS ({rounds}) SELECT n FROM up ORDER BY n"), ["4", "5", "6"])
+
+
+def batch_query(site: Site) -> None:
+    path = site.file(".csv", "a,1\nb,5\na,2\n")
+    rows = site.sql(f"""CREATE TEMPORARY TABLE t (k STRING, n INT) WITH ({FILES}, 'path' = '{path}');
+        {BATCH_MODE}; SELECT k, SUM(n) AS total FROM t GROUP BY k ORDER BY total DESC""")
+    same(rows, ["b,5", "a,3"])
+
+
+def batch_insert(site: Site) -> None:
+    site.sql(f"""CREATE TEMPORARY TABLE t (k STRING) WITH ({FILES}, 'path' = 'out/{site.name}');
+        {BATCH_MODE}; INSERT INTO t SELECT __key FROM maps.text""")
+
+
+def check_inserted(site: Site, was_used: bool) -> None:
+    same(sql_load.published_lines(site.grid, site.name), ["key1", "key2", "key3", "key4"] if was_used else [])
+
+
+def newer_function(site: Site) -> None:
+    """The filter of a query over a map runs at the partitions' leaders."""
+    same(site.sql("SELECT COUNT(*) FROM maps.text WHERE PRINTF('%s!', __key) <> 'key1!'"), ["3"])
+
+
+def python_function(site: Site) -> None:
+    source = f"import keystead\n\n@keystead.function\ndef {site.name}(text: str) -> str:\n    return text[::-1]\n"
+    site.run("deploy", site.file(".py", source))
+    same(site.sql(f"SELECT {site.name}(__key) FROM maps.text WHERE __key = 'key1'"), ["1yek"])
+
+
+def check_app(site: Site, was_used: bool) -> None:
+    if site.is_upgraded:
+        same(site.name in site.run("app", "list"), was_used)
+
+
+def set_keys(site: Site, *first: Sequence[object]) -> None:
+    site.redis(*first, ["MSET", *(word for key in site.keys for word in (key, 1))])
+
+
+FEATURES = (
+    Feature("MSET across slots", set_keys, check_keys),
+    Feature("MULTI across slots", multi, check_keys),
+    Feature("a script across slots", script, check_keys),
+    Feature("a script with undeclared keys", undeclared_keys, check_keys),
+    Feature("another Redis database", lambda site: set_keys(site, ["SELECT", 1]), check_database),
+    Feature("a Redis function", function, check_keys),
+    Feature("a hash field that expires", field_expiry, check_fields, attempts=len(SPREAD)),
+    Feature("a transaction", transaction, check_transaction),
+    Feature("a snapshot", snapshot),
+    Feature("a table", table, check_table),
+    Feature("a graph job", graph_job),
+    Feature("a graph job into a map", graph_into_map, check_triangles),
+    Feature("a graph query", graph_query),
+    Feature("a recursive query", recursive_query),
+    Feature("a batch query", batch_query),
+    Feature("a batch insert", batch_insert, check_inserted),
+    Feature("a newer SQL function", newer_function),
+    Feature("a Python function", python_function, check_app),
+)
+
+
+class Features:
+    def __init__(self, grid: Grid) -> None:
+        self.grid = grid
+        self.attempts: list[tuple[Feature, Site, bool]] = []
+
+    def attempt(self, feature: Feature, peer: int) -> str | None:
+        """Uses a feature through a peer, and returns the refusal if there is one."""
+        site, refusal = Site(self.grid, peer, f"attempt{len(self.attempts):03}"), None
+        try:
+            feature.use(site)
+        except (CommandError, redis.ResponseError) as error:
+            refusal = str(error)
+            is_clear = CLEAR_REFUSAL.search(refusal) or not site.is_upgraded
+            assert is_clear, f"n{peer} refuses {feature.name} for another reason than the upgrade: {refusal}"
+        except AssertionError as error:
+            raise AssertionError(f"{feature.name} through n{peer}: {error}") from error
+        self.attempts.append((feature, site, refusal is None))
+        return refusal
+
+    def try_all(self, peer: int) -> None:
+        for feature in FEATURES:
+            for refusal in {self.attempt(feature, peer) for _ in range(feature.attempts)}:
+                outcome = (
+                    f"refuses {feature.name}: {' '.join(refusal.split())}" if refusal else f"serves {feature.name}"
+                )
+                say(f"n{peer} {outcome}")
+        self.check(peer)
+
+    def require_all(self, peer: int) -> None:
+        for feature in FEATURES:
+            for _ in range(feature.attempts):
+                # The last peer may not have reported its version yet.
+                eventually(partial(self.require, feature, peer), CommandError)
+        self.check(peer)
+        say(f"all {len(FEATURES)} newer features work")
+
+    def require(self, feature: Feature, peer: int) -> None:
+        if refusal := self.attempt(feature, peer):
+            raise CommandError(f"{feature.name} is refused after the upgrade: {refusal}")
+
+    def check(self, peer: int) -> None:
+        """Checks through a peer what all attempts so far have left."""
+        for feature, site, was_used in self.attempts:
+            try:
+                feature.check(replace(site, peer=peer), was_used)
+            except (AssertionError, CommandError, redis.ResponseError) as error:
+                outcome = "served" if was_used else "refused"
+                raise AssertionError(f"n{site.peer} {outcome} {feature.name}; now at n{peer}: {error}") from error

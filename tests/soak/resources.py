@@ -17,7 +17,7 @@ SAMPLE_SECONDS = 5
 SHORTEST_JUDGED_MINUTES = 45
 # A resource has levelled off if the last third exceeds the middle third by at most this share plus its allowance.
 GROWTH = 0.10
-ALLOWANCES = {"rss_mib": 8, "disk_mib": 16, "threads": 4, "descriptors": 8}
+ALLOWANCES = {"memory_mib": 8, "disk_mib": 16, "threads": 4, "descriptors": 8}
 
 
 @dataclass(frozen=True)
@@ -41,8 +41,10 @@ def _disk_bytes(folder: Path) -> int:
 
 
 def _measure(process: psutil.Process) -> dict[str, float]:
+    memory = process.memory_info()
     return {
-        "rss_mib": round(process.memory_info().rss / 2**20, 1),
+        # Without the pages of files, which the kernel drops and reads again, and which would hide a leak.
+        "memory_mib": round((memory.rss - memory.shared) / 2**20, 1),
         "threads": process.num_threads(),
         "descriptors": process.num_fds(),
         "cpu_seconds": round(sum(process.cpu_times()[:2]), 1),

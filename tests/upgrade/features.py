@@ -13,7 +13,7 @@ import sql_load
 from peers import CommandError, Grid, eventually, say
 
 # An upgraded peer's refusal must name the upgrade, or be the reply that 0.1.1 gives.
-CLEAR_REFUSAL = re.compile(r"upgrade|0\.1\.1|same slot|non local key")
+CLEAR_REFUSAL = re.compile(r"upgrade|0\.1\.1|every peer of the grid to run this release|same slot|non local key")
 FILES = "'connector' = 'filesystem', 'format' = 'csv'"
 BATCH_MODE = "SET 'execution.runtime-mode' = 'batch'"
 # Enough keys to reach partitions with old and with new leaders.
@@ -22,11 +22,12 @@ SPREAD = range(12)
 
 @dataclass(frozen=True)
 class Site:
-    """The peer that is asked, and a name for what one attempt creates."""
+    """The peer that is asked, a name for what one attempt creates, and afterwards its refusal."""
 
     grid: Grid
     peer: int
     name: str
+    refusal: str = ""
 
     @property
     def is_upgraded(self) -> bool:
@@ -88,6 +89,15 @@ def script(site: Site) -> None:
 
 def undeclared_keys(site: Site) -> None:
     site.redis(["EVAL", "for _, key in ipairs(ARGV) do redis.call('INCR', key) end", 1, site.keys[0], *site.keys])
+
+
+def check_undeclared_keys(site: Site, was_used: bool) -> None:
+    if "non local key" in site.refusal:
+        # A leader of 0.1.1 keeps what the script wrote before it left the partition.
+        values = site.redis(["MGET", *site.keys])
+        assert values[0] == "1" and None in values and set(values) == {"1", None}, values
+    else:
+        check_keys(site, was_used)
 
 
 def check_database(site: Site, was_used: bool) -> None:
@@ -207,7 +217,7 @@ FEATURES = (
     Feature("MSET across slots", set_keys, check_keys),
     Feature("MULTI across slots", multi, check_keys),
     Feature("a script across slots", script, check_keys),
-    Feature("a script with undeclared keys", undeclared_keys, check_keys),
+    Feature("a script with undeclared keys", undeclared_keys, check_undeclared_keys),
     Feature("another Redis database", lambda site: set_keys(site, ["SELECT", 1]), check_database),
     Feature("a Redis function", function, check_keys),
     Feature("a hash field that expires", field_expiry, check_fields, attempts=len(SPREAD)),
@@ -237,21 +247,20 @@ class Features:
             feature.use(site)
         except (CommandError, redis.ResponseError) as error:
             refusal = str(error)
-            is_clear = CLEAR_REFUSAL.search(refusal) or not site.is_upgraded
-            assert is_clear, f"n{peer} refuses {feature.name} for another reason than the upgrade: {refusal}"
+            if site.is_upgraded and not CLEAR_REFUSAL.search(refusal):
+                self.grid.faults.append(f"n{peer} refuses {feature.name} without naming the upgrade: {refusal}")
         except AssertionError as error:
             raise AssertionError(f"{feature.name} through n{peer}: {error}") from error
-        self.attempts.append((feature, site, refusal is None))
+        self.attempts.append((feature, replace(site, refusal=refusal or ""), refusal is None))
         return refusal
 
     def try_all(self, peer: int) -> None:
+        working = []
         for feature in FEATURES:
-            for refusal in {self.attempt(feature, peer) for _ in range(feature.attempts)}:
-                outcome = (
-                    f"refuses {feature.name}: {' '.join(refusal.split())}" if refusal else f"serves {feature.name}"
-                )
-                say(f"n{peer} {outcome}")
+            if None in [self.attempt(feature, peer) for _ in range(feature.attempts)]:
+                working.append(feature.name)
         self.check(peer)
+        say(f"n{peer} refuses {len(FEATURES) - len(working)} newer features, and serves: {', '.join(working)}")
 
     def require_all(self, peer: int) -> None:
         for feature in FEATURES:

@@ -187,7 +187,7 @@ def all_at_once(grid: Grid) -> None:
 
 
 def main() -> None:
-    parts = {"rolling": rolling, "all-at-once": all_at_once}
+    parts = {"all-at-once": all_at_once, "rolling": rolling}
     parser = argparse.ArgumentParser(
         description=__doc__, epilog="Example: main.py old/keystead target/debug/keystead old/source --first-port 21000"
     )
@@ -207,8 +207,10 @@ def main() -> None:
     for name in [arguments.only] if arguments.only else parts:
         say(f"== {name}")
         work = Path(tempfile.mkdtemp(prefix="upgrade-"))
+        grid = Grid(work / name, release, arguments.new.absolute(), arguments.first_port)
         try:
-            parts[name](Grid(work / name, release, arguments.new.absolute(), arguments.first_port))
+            parts[name](grid)
+            assert not grid.faults, "\n".join(grid.faults)
         except BaseException:
             for log in sorted(work.rglob("n?.log"), key=lambda log: log.stat().st_mtime)[-4:]:
                 print(f"==> {log}", *log.read_text(errors="replace").splitlines()[-20:], sep="\n", file=sys.stderr)

@@ -66,6 +66,8 @@ class Grid:
         # Counts each peer's stops and completed starts, so it is odd while the peer may be down.
         self.transitions = [1] * size
         self.token: str | None = None
+        # Wrong refusals fail the run only at its end, so that they cannot hide a loss of data.
+        self.faults: list[str] = []
 
     def __enter__(self) -> "Grid":
         return self

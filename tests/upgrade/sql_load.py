@@ -244,6 +244,9 @@ class PostgresLoad(Load):
         try:
             with connect(self.grid, peer, "+token", self.grid.token) as connection:
                 rows = lines(connection.execute("SELECT * FROM report_minutes WHERE pieces > %s", [0]))
+        except psycopg.errors.SerializationFailure as error:
+            self.grid.faults.append(f"n{peer} fails a query that needs no snapshot: {error}")
+            return False
         except psycopg.Error as error:
             if self.grid.has_been_down([peer], began) and isinstance(error, psycopg.OperationalError):
                 return False

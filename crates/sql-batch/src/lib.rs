@@ -22,7 +22,7 @@ pub use graphs::RunGraph;
 pub use keystead_graph::job as graph_job;
 pub use pending::Stages;
 pub use planner::{Planner, Typing};
-pub use producer::{Batches, Producer, batch_of, description, table};
+pub use producer::{Batches, Producer, batch_of, description, numbered_scan, table};
 pub use spool::spooled;
 pub use syntax::{is_graph_function, mark};
 

@@ -41,8 +41,9 @@ pub fn table(schema: SchemaRef, producer: Arc<dyn Producer>) -> Arc<dyn TablePro
     Arc::new(Produced { schema, producer, columns: Vec::new(), filters: Vec::new() })
 }
 
-/// DataFusion takes scans of two tables for equal if those have one name, and then runs only one of two subqueries.
-pub(crate) fn numbered_scan(name: &str, number: usize, source: Arc<dyn TableSource>) -> Result<LogicalPlanBuilder> {
+/// A scan of a source that the planner has made. DataFusion ignores sources when it compares scans, and runs equal
+/// subqueries once, so each needs its own number.
+pub fn numbered_scan(name: &str, number: usize, source: Arc<dyn TableSource>) -> Result<LogicalPlanBuilder> {
     LogicalPlanBuilder::scan(TableReference::bare(format!("{name}#{number}")), source, None)
 }
 

@@ -12,9 +12,8 @@ use datafusion::common::{DFSchema, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::{max, min, sum};
-use datafusion::logical_expr::{
-    self as df, Aggregate, ColumnarValue, LogicalPlan, LogicalPlanBuilder, Volatility, create_udf,
-};
+use datafusion::logical_expr::{self as df, Aggregate, ColumnarValue, LogicalPlan, Volatility, create_udf};
+use keystead_sql_batch::numbered_scan;
 use keystead_sql_exec::batch::finish::Finish;
 use keystead_sql_exec::batch::step::Fold;
 use keystead_sql_exec::budget::size::can_inline;
@@ -22,9 +21,10 @@ use std::sync::Arc;
 
 /// Rewrites an optimised plan.
 pub(super) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut scans = 0;
     let rewrite = |node: LogicalPlan| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
-        Ok(split(aggregate).transpose()?.map_or(Transformed::no(node), Transformed::yes))
+        Ok(split(aggregate, &mut scans).transpose()?.map_or(Transformed::no(node), Transformed::yes))
     };
     Ok(plan.transform_up_with_subqueries(rewrite)?.data)
 }
@@ -119,7 +119,7 @@ impl Split {
     }
 }
 
-fn split(aggregate: &Aggregate) -> Option<Result<LogicalPlan>> {
+fn split(aggregate: &Aggregate, scans: &mut usize) -> Option<Result<LogicalPlan>> {
     let (input, schema) = (Input::of(&aggregate.input)?, aggregate.input.schema());
     let types: Vec<SqlType> = input.table.target.table.physical().iter().map(|column| column.ty.clone()).collect();
     let groups: Vec<Expr> =
@@ -148,6 +148,7 @@ fn split(aggregate: &Aggregate) -> Option<Result<LogicalPlan>> {
     let outputs = named.map(|(expr, (qualifier, field))| {
         zoned::mark(expr, field.data_type(), &functions).alias_qualified(qualifier.cloned(), field.name())
     });
-    let scan = LogicalPlanBuilder::scan(input.name, provider_as_source(Arc::new(table)), None);
+    *scans += 1;
+    let scan = numbered_scan(&input.name.to_string(), *scans, provider_as_source(Arc::new(table)));
     Some(scan.and_then(|scan| scan.aggregate(keys, merges)?.project(outputs)?.build()))
 }

@@ -5,6 +5,7 @@
 
 #[doc(hidden)]
 pub mod declarations;
+mod hex_constants;
 mod interruptible;
 mod membership;
 mod planner;

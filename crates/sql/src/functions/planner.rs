@@ -2,15 +2,15 @@
 //!
 //! Comparisons stay DataFusion's own where it agrees, because it finds join keys and pushes filters down by them.
 
-use super::Functions;
 use super::udf::{self, cast_to, operator_name, plan_error, stand_ins};
+use super::{Functions, hex_constants};
 use crate::data::arrow::to_scalar;
 use crate::data::{SqlType, Value};
 use crate::expr::rewrite::LITERAL;
 use crate::expr::rewrite::postgres::BEFORE_CAST;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
@@ -42,25 +42,8 @@ fn decimal_for(ty: SqlType) -> SqlType {
     }
 }
 
-/// A comparison of bytes, with its constants such as `'\x00ff'` read as an `INSERT` reads them.
-fn with_hex_decoded(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    let compares = matches!(&expr, Expr::BinaryExpr(it) if comparison(it.op).is_some())
-        || matches!(expr, Expr::Between(_) | Expr::InList(_));
-    let bytes_of = |operand: &Expr| hex::decode(operand.as_literal()?.try_as_str()??.strip_prefix("\\x")?).ok();
-    let has = |test: &dyn Fn(&Expr) -> bool| {
-        let search =
-            |operand: &Expr| Ok(if test(operand) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
-        expr.apply_children(search).is_ok_and(|end| end == TreeNodeRecursion::Stop)
-    };
-    let is_bytes = |operand: &Expr| operand.get_type(schema).is_ok_and(|ty| ty == SqlType::Bytes.to_arrow());
-    if !(compares && has(&|operand| bytes_of(operand).is_some()) && has(&is_bytes)) {
-        return Ok(Transformed::no(expr));
-    }
-    expr.map_children(|operand| Ok(bytes_of(&operand).map_or(Transformed::no(operand), |it| Transformed::yes(lit(it)))))
-}
-
 /// Our name of a comparison.
-fn comparison(operator: Operator) -> Option<&'static str> {
+pub(super) fn comparison(operator: Operator) -> Option<&'static str> {
     operator_name(operator).filter(|_| !operator.is_numerical_operators() && operator != Operator::StringConcat)
 }
 
@@ -219,7 +202,7 @@ impl FunctionRewrite for Typing {
     }
 
     fn rewrite(&self, expr: Expr, schema: &DFSchema, _: &ConfigOptions) -> Result<Transformed<Expr>> {
-        with_hex_decoded(expr, schema)?.transform_data(|expr| {
+        hex_constants::decode(expr, schema, &self.0)?.transform_data(|expr| {
             Ok(self.replacement(&expr, schema).map_or_else(|| Transformed::no(expr), Transformed::yes))
         })
     }

@@ -210,7 +210,7 @@ impl Session {
         Ok((!once.contains(&false) && !is_constant()).then_some(inserts))
     }
 
-    /// Runs inserts one after the other, once all of them are planned.
+    /// Runs inserts one after the other, once their queries are planned and their roles checked.
     pub(super) async fn insert_once(
         &self,
         inserts: &[Insert],

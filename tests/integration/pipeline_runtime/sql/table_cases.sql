@@ -116,6 +116,20 @@ UPDATE blobs SET t = '\x62' WHERE b = '\x00ff';
 SELECT id, b IN ('\x00ff', 'b'), b BETWEEN '\x60' AND '\x62', t = '\x62' FROM blobs WHERE '\x00' <> b ORDER BY id
 -- => [[1,true,false,true],[2,false,true,false]]
 
+INSERT INTO blobs (id) VALUES (3); UPDATE blobs SET b = COALESCE(b, '\x00ff');
+SELECT CASE b WHEN '\x00ff' THEN '\x61' END, NULLIF(b, '\x00ff'), b = BYTEA '\x00ff' FROM blobs WHERE id = 3
+-- => [["\\x61",null,true]]
+
+CREATE TABLE marks (id INT PRIMARY KEY, g INT, v INT); INSERT INTO marks VALUES (1, 1, 10), (2, 1, 20), (3, 2, 30);
+SELECT (SELECT MAX(v) FROM marks WHERE g = 1), (SELECT MAX(v) FROM marks WHERE g = 2),
+       (SELECT MIN(x) FROM (SELECT v AS x FROM marks) s), (SELECT MIN(x) FROM (SELECT g AS x FROM marks) s)
+-- => [[20,30,10,1]]
+
+CREATE DATABASE other; CREATE TABLE other.marks AS SELECT id, g, -v AS v FROM marks;
+DELETE FROM marks WHERE v > (SELECT MIN(v) FROM marks WHERE g = 1) AND v > (SELECT MIN(v) FROM marks WHERE g = 2);
+SELECT COUNT(*), (SELECT v FROM marks WHERE id = 1), (SELECT v FROM other.marks WHERE id = 1) FROM marks
+-- => [[3,10,-10]]
+
 INSERT INTO texts (ts) VALUES ('2024-01-02 12:00:00+01')
 -- => has no time zone
 

@@ -23,6 +23,9 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
     let constant = match &*expr {
         Expr::TypedString(typed) => match (sql_type(&typed.data_type), typed.value.clone().into_string()) {
             (Ok(SqlType::Decimal(..)), Some(text)) if has_no_digits(&typed.data_type) => Some(exact(text.trim())?),
+            (_, Some(text)) if typed.data_type == DataType::Bytea && text.starts_with("\\x") => {
+                Some(postgres::read(&text, Type::BYTEA)?)
+            }
             (Ok(ty), Some(text)) => {
                 let has_no_precision = matches!(typed.data_type, DataType::Timestamp(None, _));
                 let digits =

@@ -54,7 +54,10 @@ impl Guard {
             for partition in partitions {
                 if self.scan_in_transaction(format.map(), partition).await?.is_some() {
                     let cause = "this query runs as a pipeline, which cannot see the transaction's writes or snapshot";
-                    return Err(Error::invalid(cause, "COMMIT first, and run it at READ COMMITTED"));
+                    return Err(Error::invalid(
+                        cause,
+                        "run it at READ COMMITTED, before the writes or after their COMMIT",
+                    ));
                 }
             }
         }

@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods)]
 
 use crate::common::{TIMEOUT, until};
-use crate::pipeline_runtime::peers::Peers;
+use crate::pipeline_runtime::peers::{Peers, stage};
 use keystead::clock::timeout;
 use keystead::stream::*;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -75,4 +75,65 @@ async fn only_the_fatal_error_of_the_present_reader_stops_a_pipeline() {
         () = fail_all => unreachable!(),
     };
     assert_eq!(stopped.expect("stops").expect_err("fails").what, "the input is damaged");
+}
+
+/// The peers that have a reader open.
+type Holders = Arc<Mutex<Vec<usize>>>;
+
+/// Has an event for every second read.
+#[derive(Clone)]
+struct Slot(usize, Holders, bool);
+
+struct Held(Slot);
+
+impl Source for Slot {
+    type Event = u64;
+
+    fn describe(&self) -> String {
+        "an input for one reader at a time".to_owned()
+    }
+
+    fn open(&self, _: u32, _: Option<&[u8]>) -> Result<Box<dyn SplitReader<u64>>> {
+        self.1.lock().unwrap().push(self.0);
+        Ok(Box::new(Held(self.clone())))
+    }
+}
+
+impl SplitReader<u64> for Held {
+    fn next(&mut self, _: Timestamp) -> Result<Next<u64>> {
+        self.0.2 = !self.0.2;
+        Ok(if self.0.2 { Next::Event(1) } else { Next::Pending })
+    }
+
+    fn checkpoint(&self) -> Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.1.lock().unwrap().retain(|peer| *peer != self.0.0);
+    }
+}
+
+#[tokio::test]
+async fn a_leader_without_a_majority_closes_its_reader() {
+    let (holders, started) = (Holders::default(), AtomicUsize::new(0));
+    let peers = Peers::start(3, |builder| {
+        let slot = Slot(started.fetch_add(1, SeqCst), holders.clone(), false);
+        builder.pipeline("slot", move |p, (): ()| {
+            p.source("slot", slot.clone()).key_by(|one| *one).aggregate("events", sum(|one: &u64| *one));
+        })
+    })
+    .await;
+    let running = peers.grid(0).launch("slot", &()).await.expect("launches");
+    let holder = || holders.lock().unwrap().last().copied();
+    let events = || async { running.show().await.map_or(0, |report| stage(&report, "events").events_in) };
+    until("events arrive", async || events().await > 0 && holder().is_some()).await;
+    let (leader, before) = (holder().unwrap(), events().await);
+
+    let frozen = Vec::from_iter((0..3).filter(|peer| *peer != leader).map(|peer| peers.freeze(peer)));
+    until("the reader is closed", async || !holders.lock().unwrap().contains(&leader)).await;
+    drop(frozen);
+    until("events arrive again", async || holder().is_some() && events().await > before).await;
 }

@@ -25,6 +25,9 @@ use tokio::sync::Notify;
 const SOURCE_WINDOW: usize = 16 << 20;
 const BATCH_BYTES: usize = 1 << 20;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
+/// After so long without progress, a split checks that its leader has a majority. If not, the instance restarts, which
+/// closes the reader: that may hold what the next leader's needs, such as a replication slot.
+const DOUBT_AFTER: Duration = Duration::from_secs(5);
 const HELD_PAUSE: Duration = Duration::from_millis(100);
 const ALIGNMENT_PAUSE: Duration = Duration::from_millis(10);
 
@@ -48,6 +51,8 @@ pub(super) struct Split<'a> {
     delivered: ProgressRow,
     committed: ProgressRow,
     committed_at: Instant,
+    /// Since when the oldest batch in flight has waited, or the last check of the majority.
+    waiting_since: Instant,
     wake: Arc<Notify>,
 }
 
@@ -82,6 +87,7 @@ impl<'a> Split<'a> {
             delivered: progress.clone(),
             committed: progress,
             committed_at: Instant::now(),
+            waiting_since: Instant::now(),
             wake,
         })
     }
@@ -153,6 +159,9 @@ impl<'a> Split<'a> {
                     outgoing.watermark = after.watermark;
                     outgoing.is_idle &= !has_events;
                 });
+                if self.in_flight.is_empty() {
+                    self.waiting_since = Instant::now();
+                }
                 self.in_flight.push_back(after);
                 instance.pipeline.hub.send(messages);
             }
@@ -251,7 +260,10 @@ impl<'a> Split<'a> {
             let delivered = self.outgoing(Outgoing::take_delivered).len();
             if let Some(progress) = self.in_flight.drain(..delivered).next_back() {
                 self.instance.count(self.node, &self.delivered, &progress);
-                self.delivered = progress;
+                (self.delivered, self.waiting_since) = (progress, Instant::now());
+            } else if !self.in_flight.is_empty() && self.waiting_since.elapsed() >= DOUBT_AFTER {
+                self.instance.endpoint.port.confirm().await?;
+                self.waiting_since = Instant::now();
             }
             // A watermark that merely follows the clock is not worth a log entry.
             if self.delivered.events_in > self.committed.events_in && self.committed_at.elapsed() >= CHECKPOINT_EVERY {
@@ -267,7 +279,13 @@ impl<'a> Split<'a> {
     async fn commit(&mut self) -> Result<()> {
         let mut commit = Commit::default();
         self.delivered.store(self.instance.layout().progress(self.node), self.split, &mut commit.writes)?;
-        self.instance.commit(commit).await?;
+        let mut committed = std::pin::pin!(self.instance.commit(commit));
+        loop {
+            match clock::timeout(DOUBT_AFTER, committed.as_mut()).await {
+                Ok(result) => break result?,
+                Err(_) => self.instance.endpoint.port.confirm().await?,
+            }
+        }
         (self.committed, self.committed_at) = (self.delivered.clone(), Instant::now());
         Ok(())
     }

@@ -34,11 +34,11 @@ fn few(tasks: &[String]) -> String {
 }
 
 pub(crate) async fn members(args: &MembersArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let client = &security.connect(&args.connection).await?;
-    let as_json = args.connection.json;
-    if let Some(seconds) = args.wait {
-        waiting::until_whole(client, Duration::from_secs(seconds.into())).await?;
-    }
+    let (connect, as_json) = (|| security.connect(&args.connection), args.connection.json);
+    let client = match args.wait {
+        Some(seconds) => waiting::until_whole(connect, Duration::from_secs(seconds.into())).await?,
+        None => connect().await?,
+    };
     let (with_data, without_data) = client.members_by_data().await?;
     let members = with_data.into_iter().map(|it| (it, false)).chain(without_data.into_iter().map(|it| (it, true)));
     if as_json {

@@ -13,8 +13,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// On timeout, `NotReady` with the unmet condition, or the last poll's error if no poll succeeded.
-pub(crate) async fn until_whole(client: &Client, within: Duration) -> Result<()> {
+pub(crate) async fn until_whole<F: Future<Output = Result<Client>>>(
+    connect: impl Fn() -> F,
+    within: Duration,
+) -> Result<Client> {
     let deadline = Instant::now() + within;
+    let client = loop {
+        match connect().await {
+            // The only endpoint may be the peer that restarts.
+            Err(error) if error.code == Code::PeerUnreachable && Instant::now() < deadline => {
+                clock::sleep(POLL_INTERVAL).await
+            }
+            connected => break connected?,
+        }
+    };
     loop {
         let poll = async {
             let members = client.members_by_data().await?.0;
@@ -22,7 +34,7 @@ pub(crate) async fn until_whole(client: &Client, within: Duration) -> Result<()>
         };
         let found: Result<Option<String>> = poll.await;
         let error = match found {
-            Ok(None) => return Ok(()),
+            Ok(None) => return Ok(client),
             Ok(Some(what)) => Error::new(Code::NotReady, what).remedy("wait, or check the named peer"),
             Err(error) => error,
         };

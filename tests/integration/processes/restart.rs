@@ -144,3 +144,20 @@ async fn all_peers_are_restarted_without_a_failed_request() {
     assert!(errors.is_empty(), "{} errors of {} requests: {errors:#?}", errors.len(), load.done.load(Relaxed));
     load.check(&client).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_waits_for_a_peer_that_does_not_listen_yet() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut peer = process::peers(1, dir.path(), &[]).remove(0);
+    let members = |wait: &'static str| {
+        let address = peer.address.clone();
+        tokio::task::spawn_blocking(move || {
+            process::keystead(&[&address], &["members", "--wait", wait, "--timeout", "1"])
+        })
+    };
+    let (patient, impatient) = (members("120"), members("3"));
+    assert!(!impatient.await.expect("it ends").status.success());
+    peer.start();
+    let waited = patient.await.expect("it ends");
+    assert!(waited.status.success(), "{}", String::from_utf8_lossy(&waited.stderr));
+}

@@ -4,7 +4,7 @@ use crate::{CallOptions, Client, compute};
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::transaction::{Action, Item, Outcome, Task, Transaction};
+use keystead_base::types::transaction::{Action, Item, Outcome, TASK, Task, Transaction};
 use keystead_base::types::{Condition, KeyCodec, Operation, StoredValue, Value, ValueCodec, whole_ms};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -89,6 +89,11 @@ impl Client {
                 reply = send().await;
             }
         }
+        let reply = reply.map_err(|error| match error.code == Code::InvalidName && error.what.contains(TASK) {
+            true => Error::new(Code::ProtocolMismatch, "a peer runs a release without transactions over several slots")
+                .remedy("upgrade every peer"),
+            false => error,
+        });
         Outcome::of_reply(&reply?.body)
     }
 

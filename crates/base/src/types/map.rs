@@ -52,8 +52,8 @@ impl Eviction {
 }
 
 /// A map's creation options other than codecs. Every limit applies to the whole map, and each partition enforces an
-/// equal share of it. A new map needs at least 64 entries and 64 KiB per partition, unless it is replicated: that map
-/// lives in one partition, so its limits are exact.
+/// equal share of it. A share below 64 entries or 64 KiB is rounded up. A replicated map lives in one partition, so
+/// its limits are exact.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MapOptions {

@@ -137,7 +137,6 @@ impl Housekeeper {
                     continue;
                 }
                 if unfit.is_none() && hosted.has_stopped() {
-                    tracing::warn!(%group, "restarting a replica that had stopped");
                     if let Err(error) = self.hosting.restart(group).await {
                         tracing::error!(%group, %error, "could not restart a replica");
                     }

@@ -135,7 +135,7 @@ impl Node {
             }
             match self.hosting.retire(group, replica).await {
                 Ok(()) => {
-                    tracing::info!(%group, replica, "a replica has moved to another peer; deleting its local data")
+                    tracing::info!(%group, replica, "a replica has moved or its partition was replaced; deleting its local data")
                 }
                 Err(error) => {
                     tracing::warn!(%group, replica, %error, "could not remove a replica that has moved to another peer");

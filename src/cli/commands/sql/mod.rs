@@ -27,7 +27,8 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Without -e or -f it reads statements from standard input, on a terminal in a shell.
-With --local, apps run in python3, or in the interpreter that KEYSTEAD_WORKER_PYTHON names.
+With --local, apps run in the interpreter that KEYSTEAD_WORKER_PYTHON names. The default is
+that of this program's virtual environment, or else python3.
 
 Example:
   keystead sql --local -f examples/sql/revenue.sql

@@ -290,6 +290,7 @@ impl Hosting {
     pub async fn restart(&self, group: GroupId) -> Result<()> {
         let _change = self.changes.begin(group).await?;
         let Some(hosted) = self.get(group).filter(|hosted| hosted.has_stopped()) else { return Ok(()) };
+        tracing::warn!(%group, "restarting a replica that had stopped");
         let replica = hosted.group.replica();
         self.stop(group).await;
         let hosted = Arc::new(self.start(group, replica).await?);

@@ -67,7 +67,7 @@ class PythonLoad(Load):
             with self.connect(restored) as client:
                 tally = client.pipeline("tills")
                 pusher = tally.pusher("events", producer="shop")
-                committed = pusher.committed
+                committed = pusher.committed()
                 assert len(KEYS) * least <= committed <= len(KEYS) * most, f"{committed} events are restored"
                 for number in range(committed, len(KEYS) * (most + 1)):
                     pusher.send({"key": KEYS[number % len(KEYS)], "amount": 1})

@@ -56,6 +56,8 @@ enum Reads {
     Noted,
     /// A key was read twice, and had changed.
     Contradicted,
+    /// A partition was split or merged before its scan could be noted.
+    Repartitioned,
     Forgotten,
 }
 
@@ -191,6 +193,10 @@ impl Buffer {
         seen.is_some_and(|(_, search)| search.is_none())
     }
 
+    pub(super) fn note_repartitioned(&mut self) {
+        self.reads = Reads::Repartitioned;
+    }
+
     pub(super) fn note_seen(
         &mut self,
         map: &MapDescriptor,
@@ -287,6 +293,7 @@ impl Buffer {
         match reads {
             _ if !writes => return Ok(()),
             Reads::Contradicted if checks_reads => return Err(conflict("a row has changed between two reads")),
+            Reads::Repartitioned if checks_reads => return Err(conflict("a scanned partition was split or merged")),
             Reads::Forgotten if checks_reads => {
                 return Err(too_large(format!(
                     "the keys read before the first write exceed {} MiB",

@@ -144,7 +144,11 @@ impl Open {
     ) -> Result<Found> {
         let (slots, snapshot) = (SlotRange::new(first, last), self.snapshot(node).await?.map(|snapshot| snapshot.id));
         let op = Operation::Table(TableOp { map: map.name.clone(), action: Action::Find(slots, search.clone()) });
-        let looked = look(&**node.snapshots.links(), (snapshot, slots), Some((map.clone(), op))).await?;
+        let looked = match look(&**node.snapshots.links(), (snapshot, slots), Some((map.clone(), op))).await {
+            // The partition was split or merged. As outside of a transaction, the statement scans instead.
+            Err(error) if snapshot.is_none() && error.code == Code::Compacted => return Ok(Found::Building(0)),
+            looked => looked?,
+        };
         let (mark, Some(ReplyBody::Task(reply))) = looked else { return Err(unexpected()) };
         let mut found = found_of(msgpack::from_slice(&reply.data).map_err(|_| unexpected())?);
         if let Found::Entries { sorted, irregular, .. } = &mut found {
@@ -283,10 +287,17 @@ impl Transaction for Open {
     async fn scan(&self, map: &str, (first, last): Slots) -> keystead_stream::Result<Option<Pages>> {
         self.on(map, |node, map| async move {
             let (slots, written) = (SlotRange::new(first, last), self.written(map.id));
-            let stored = self.pages(&node, &map, slots).await?;
-            if written.entries.is_empty() && written.appended.is_empty() && self.snapshot(&node).await?.is_none() {
-                return Ok(None);
-            }
+            let wants_newest =
+                written.entries.is_empty() && written.appended.is_empty() && self.snapshot(&node).await?.is_none();
+            let stored = match self.pages(&node, &map, slots).await {
+                // An ordinary scan follows the slots to their new partitions. Only a commit with writes must fail.
+                Err(error) if wants_newest && error.code == Code::Compacted => {
+                    self.shared.buffer.lock().note_repartitioned();
+                    return Ok(None);
+                }
+                Ok(_) if wants_newest => return Ok(None),
+                stored => stored?,
+            };
             let own = Vec::from_iter(
                 written.entries_in((&map, slots), &written.places()).chunks(PAGE_ENTRIES).map(|it| Ok(it.to_vec())),
             );

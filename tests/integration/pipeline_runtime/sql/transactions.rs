@@ -127,3 +127,28 @@ async fn sums_are_constant_in_snapshots_while_peers_die_and_join() {
         grid.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_that_only_reads_goes_on_while_partitions_split_and_merge() {
+    let ((grid, client), is_done) = (one_peer(|builder| builder).await, AtomicBool::new(false));
+    open_accounts(&client).await;
+    run(&client, "CREATE INDEX ON accounts (balance)").await;
+    let read = async |filter: &str| {
+        while !is_done.load(Relaxed) {
+            let script = format!("BEGIN; {SUM} {filter}; COMMIT");
+            let mut begun = client.sql_session().script(&script, &[]).await.unwrap();
+            let query = begun.take().expect("BEGIN").next_statement().await.unwrap().expect("the query");
+            assert_eq!(query.collect::<(i64, i64)>().await.unwrap(), [(ACCOUNTS, 0)]);
+        }
+    };
+    let change = async {
+        for count in [2, 8, 4, 1] {
+            client.set_partitions(count).await.unwrap();
+            let has_count = async || client.partitions().await.is_ok_and(|all| all.len() == count as usize);
+            crate::common::until("the count is reached", has_count).await;
+        }
+        is_done.store(true, Relaxed);
+    };
+    tokio::join!(read(""), read(""), read("WHERE balance = 0"), read("WHERE balance = 0"), change);
+    grid.shutdown().await;
+}

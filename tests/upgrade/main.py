@@ -13,7 +13,7 @@ import programs
 from entries import Entries
 from features import Features
 from load import Bench, Counters, Load, Loads
-from peers import PATIENCE, CommandError, Grid, Release, say
+from peers import PATIENCE, CommandError, Grid, Release, eventually, say
 from python_load import PythonLoad
 from redis_load import RedisLoad
 from saved import Saved
@@ -186,8 +186,33 @@ def all_at_once(grid: Grid) -> None:
         programs.check_examples(grid)
 
 
+def going_back(grid: Grid) -> None:
+    """A peer that goes back after a new format is in use must stop the manual's loop, which would lose the quorum."""
+    if grid.release.is_first:
+        say("this release cannot open a converted data directory")
+        return
+
+    def check_refused() -> None:
+        assert "format version" in grid.run(grid.new, "members", peer=0)
+
+    with grid:
+        grid.start(grid.new, grid.peers)
+        grid.run(grid.new, "sql", "-e", "CREATE TABLE t (id INT PRIMARY KEY)")
+        grid.stop([2])
+        grid.spawn(grid.old, 2)
+        eventually(check_refused)
+        try:
+            grid.run(grid.old, "members", "--wait", 3, peer=0)
+        except CommandError as refusal:
+            say(f"the grid is not whole: {refusal}")
+        else:
+            raise AssertionError("members --wait has passed although a peer is refused")
+        grid.stop([2], signal.SIGKILL)
+        grid.start(grid.new, [2])
+
+
 def main() -> None:
-    parts = {"all-at-once": all_at_once, "rolling": rolling}
+    parts = {"all-at-once": all_at_once, "rolling": rolling, "going-back": going_back}
     parser = argparse.ArgumentParser(
         description=__doc__, epilog="Example: main.py old/keystead target/debug/keystead old/source --first-port 21000"
     )

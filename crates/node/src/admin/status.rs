@@ -84,15 +84,22 @@ impl Status {
 
     /// Another node's status, if it responds; see [`Status::own_report`].
     pub async fn report_of(&self, node: NodeId, with_groups: bool) -> Option<StatusReport> {
+        self.ask(node, with_groups).await.ok()
+    }
+
+    async fn ask(&self, node: NodeId, with_groups: bool) -> Result<StatusReport> {
         let payload = if with_groups { Bytes::new() } else { WITHOUT_GROUPS };
         let call = self.transport.call(node, Lane::Request, GroupId::META, kind::STATUS, payload, REQUEST_TIMEOUT);
-        wire::decode(&call.await.ok()?).ok()
+        wire::decode(&call.await?)
     }
 
     /// The status of all live members. Members that do not respond are omitted.
     pub(crate) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
-        let view = self.directory.view();
-        self.gather_from(view.members.keys().copied().filter(|node| self.is_live_other(*node)).collect()).await
+        self.gather_from(self.live_others()).await.0
+    }
+
+    fn live_others(&self) -> Vec<NodeId> {
+        self.directory.view().members.keys().copied().filter(|node| self.is_live_other(*node)).collect()
     }
 
     fn is_live_other(&self, node: NodeId) -> bool {
@@ -118,15 +125,22 @@ impl Status {
         others
     }
 
-    async fn gather_from(&self, others: Vec<NodeId>) -> BTreeMap<NodeId, StatusReport> {
-        let asked = others.into_iter().map(|node| async move { Some((node, self.report_of(node, true).await?)) });
-        let answers = futures::future::join_all(asked.collect::<Vec<_>>()).await;
-        let mut reports: BTreeMap<NodeId, StatusReport> = answers.into_iter().flatten().collect();
+    /// Also returns why peers are refused for their release. Gossip takes those for alive.
+    async fn gather_from(&self, others: Vec<NodeId>) -> (BTreeMap<NodeId, StatusReport>, BTreeMap<NodeId, String>) {
+        let asked = others.into_iter().map(|node| async move { (node, self.ask(node, true).await) });
+        let (mut reports, mut refusals) = (BTreeMap::new(), BTreeMap::new());
+        for (node, answer) in futures::future::join_all(asked.collect::<Vec<_>>()).await {
+            match answer {
+                Ok(report) => drop(reports.insert(node, report)),
+                Err(error) if error.code == Code::ProtocolMismatch => drop(refusals.insert(node, error.what)),
+                Err(_) => {}
+            }
+        }
         reports.insert(self.directory.me(), self.own_report(true));
         for (group, leader, _) in leaders(&reports).values() {
             self.router.note_leader(*group, *leader);
         }
-        reports
+        (reports, refusals)
     }
 
     /// The clocks of some other members. Just after the start, gossip and the metadata may name none yet, so the
@@ -185,7 +199,7 @@ impl Status {
     pub async fn members(&self) -> Vec<MemberInfo> {
         let view = self.directory.view();
         let live = self.directory.live();
-        let reports = self.gather().await;
+        let (reports, mut refusals) = self.gather_from(self.live_others()).await;
         let leaders = leaders(&reports);
         let mut members: Vec<MemberInfo> = Vec::new();
         for (node, row) in &view.members {
@@ -208,7 +222,7 @@ impl Status {
                 },
                 leaders: led.count() as u32,
                 replicas: held.count() as u32,
-                trouble: reports.get(node).and_then(|report| report.trouble.clone()),
+                trouble: refusals.remove(node).or_else(|| reports.get(node)?.trouble.clone()),
                 tasks: row.tasks.iter().map(TaskMark::shown).collect(),
             });
         }

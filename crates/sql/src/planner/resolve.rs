@@ -169,8 +169,9 @@ impl<'a> Resolver<'a> {
                 other => other,
             },
         };
-        let plan =
-            plan.or_else(|error| if using::may_be_spelled_out(&error) { with_names(true) } else { Err(error) })?;
+        let is_retried =
+            |it: &Error| using::may_be_spelled_out(it, query.has_word("LATERAL") || query.has_word("UNNEST"));
+        let plan = plan.or_else(|error| if is_retried(&error) { with_names(true) } else { Err(error) })?;
         let plan =
             super::subqueries::standardize(plan, self.environment).map_err(|it| query.locate(explain_error(it)))?;
         Ok((

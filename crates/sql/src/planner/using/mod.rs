@@ -72,10 +72,11 @@ fn may_skip(node: &LogicalPlan, name: &str) -> bool {
         .any(|below| count_in_inputs(below, name) >= least)
 }
 
-/// Whether DataFusion may have failed on `row.*`, on a name that `*` repeats, or on a field of an outer query's row.
-pub(super) fn may_be_spelled_out(error: &Error) -> bool {
+/// Whether DataFusion may have failed on `row.*`, on a name that `*` repeats, on a field of an outer query's row, or
+/// on a name in a lateral table that the outer query has too.
+pub(super) fn may_be_spelled_out(error: &Error, has_lateral: bool) -> bool {
     let causes = [NO_QUALIFIER, "Qualified wildcard", "unique expression names", "ambiguous", "Nested identifiers"];
-    causes.iter().any(|cause| error.cause().contains(cause))
+    causes.iter().chain(has_lateral.then_some(&"there is no column")).any(|cause| error.cause().contains(cause))
 }
 
 /// The query with its keys named. With `spells_out`, the forms of [`may_be_spelled_out`] are replaced too.

@@ -21,7 +21,7 @@ const COPIED_BYTES: usize = 8 << 10;
 
 pub(super) fn resolve(query: &mut Query, columns: &Columns, provider: &Provider<'_>, spells_out: bool) -> Result<()> {
     let source = &Source::default();
-    Scope { columns, provider, spells_out, keeps_ambiguous: false, source, outer: None }.query(query)
+    Scope { columns, provider, spells_out, keeps_ambiguous: false, is_lateral: false, source, outer: None }.query(query)
 }
 
 #[derive(Clone, Copy)]
@@ -31,13 +31,15 @@ struct Scope<'a> {
     spells_out: bool,
     /// Whether an ambiguous name stays the outer query's column, which 0.1.1 accepts in `HAVING` and `ORDER BY`.
     keeps_ambiguous: bool,
+    /// Whether `source` has the tables before a lateral one.
+    is_lateral: bool,
     source: &'a Source,
     outer: Option<&'a Scope<'a>>,
 }
 
 impl Scope<'_> {
     fn inside<'a>(&'a self, source: &'a Source) -> Scope<'a> {
-        Scope { source, outer: Some(self), keeps_ambiguous: false, ..*self }
+        Scope { source, outer: Some(self), keeps_ambiguous: false, is_lateral: false, ..*self }
     }
 
     fn query(&self, query: &mut Query) -> Result<()> {
@@ -114,7 +116,9 @@ impl Scope<'_> {
                 }
             }
             TableFactor::Derived { lateral: false, subquery, .. } => self.query(subquery)?,
-            TableFactor::Derived { .. } | TableFactor::UNNEST { .. } => self.inside(before).clause(factor)?,
+            TableFactor::Derived { .. } | TableFactor::UNNEST { .. } => {
+                Scope { is_lateral: true, ..self.inside(before) }.clause(factor)?;
+            }
             _ => self.subqueries(factor)?,
         }
         Ok(Source::of_table(number_of(factor).and_then(|number| self.columns.get(&number))))
@@ -156,14 +160,17 @@ impl Scope<'_> {
         Some(fields.iter().fold(root, |row, name| wildcards::field(row, &name.value)))
     }
 
-    /// The column of a name that stands for a key.
+    /// The column of a name that stands for a key, or that DataFusion would not find.
     fn key(&self, name: &Ident) -> Result<Option<Expr>> {
-        let sources = std::iter::successors(Some(self), |scope| scope.outer).map(|scope| scope.source);
-        let meanings =
-            sources.take_while(|source| !source.is_partial).map(|source| (source, source.meaning(&name.value)));
+        let scopes = std::iter::successors(Some(self), |scope| scope.outer).take_while(|it| !it.source.is_partial);
+        let meanings = scopes.map(|scope| (scope, scope.source.meaning(&name.value)));
         let mut meanings = meanings.filter(|(_, meaning)| !matches!(meaning, Meaning::Nothing));
         match meanings.next() {
-            Some((source, Meaning::Key(column))) => Ok(Some(source.key_value(column))),
+            Some((scope, Meaning::Key(column))) => Ok(Some(scope.source.key_value(column))),
+            // DataFusion puts these tables and the outer query's into one scope, where a shared name is ambiguous.
+            Some((scope, Meaning::Column(column))) if self.spells_out && scope.is_lateral => {
+                Ok(Some(scope.source.key_value(column)))
+            }
             Some((_, Meaning::Ambiguous)) if self.keeps_ambiguous => Ok(None),
             // DataFusion would take the outer query's column.
             Some((_, Meaning::Ambiguous)) if meanings.any(|(_, meaning)| matches!(meaning, Meaning::Column(_))) => {

@@ -6,6 +6,8 @@ makes the orders of neighbouring operators coincide.
 
 from random import Random
 
+from expressions import versions
+
 COLUMNS = {"t": ["id", "a", "b"], "u": ["id", "a", "b"], "v": ["id", "a", "c"]}
 WINDOWS = [
     "ROW_NUMBER() OVER ({partition} ORDER BY {all})",
@@ -59,8 +61,8 @@ class Shapes:
             p, q, r = self.random.sample(COLUMNS[name], 3)
             return f"(SELECT {p} AS p, {q} AS q, {r} AS r FROM {name})"
         x, y = (f"{self.relation(below)} AS {alias}" for below, alias in [(depth - 1, "x"), (depth // 3, "y")])
-        operator = self.pick([self.join, self.simple] * 4 + [self.exists, self.lateral] * 2 + [self.window] * 3)
-        return f"({operator(x, y)})"
+        operators = [self.join, self.simple] * 4 + [self.exists, self.lateral, self.twins] * 2 + [self.window] * 3
+        return f"({self.pick(operators)(x, y)})"
 
     def tie(self) -> str:
         ties = [f"x.{self.key()} {self.pick(['='] * 6 + ['IS NOT DISTINCT FROM', '<'])} y.{self.key()}"]
@@ -82,6 +84,26 @@ class Shapes:
     def exists(self, x: str, y: str) -> str:
         tests = [f"EXISTS (SELECT 1 FROM {y} WHERE {self.tie()})", f"x.{self.key()} IN (SELECT y.p FROM {y})"]
         return f"SELECT * FROM {x} WHERE {self.pick(['', '', 'NOT ', 'NOT ', 'x.q = 1 OR '])}{self.pick(tests)}"
+
+    def twins(self, x: str, _: str) -> str:
+        """Two subqueries that differ only in what can be pushed into their scans."""
+        name, function = self.pick(list(COLUMNS)), self.pick(["MIN", "MAX", "SUM", "COUNT"])
+        test = f"{self.pick(COLUMNS[name])} {self.pick('=<>')}"
+        columns, bounds = self.random.choices(COLUMNS[name], k=2), self.random.choices("0123", k=2)
+        # In a stream, an aggregate without GROUP BY has no row while its input is empty.
+        having = versions("", "", " HAVING COUNT(*) > 0")
+        q, r = (
+            f"(SELECT {function}(z) AS z FROM (SELECT {column} AS z FROM {name} WHERE {test} {bound}) AS s{having})"
+            for column, bound in zip(columns, bounds, strict=True)
+        )
+        return self.pick(
+            [
+                f"SELECT p, {q} AS q, {r} AS r FROM {x}",
+                f"SELECT p, {q} AS q, {r} AS r FROM {x}",
+                f"SELECT * FROM {x} WHERE p >= {q} OR q < {r}",
+                f"SELECT p, m.z AS q, n.z AS r FROM {x}, {q} AS m, {r} AS n",
+            ]
+        )
 
     def window(self, x: str, _: str) -> str:
         partition = self.pick(["", "PARTITION BY p", "PARTITION BY q"])

@@ -120,6 +120,9 @@ INSERT INTO blobs (id) VALUES (3); UPDATE blobs SET b = COALESCE(b, '\x00ff');
 SELECT CASE b WHEN '\x00ff' THEN '\x61' END, NULLIF(b, '\x00ff'), b = BYTEA '\x00ff' FROM blobs WHERE id = 3
 -- => [["\\x61",null,true]]
 
+SELECT BYTEA '\xyz' = CAST('\xyz' AS BYTES), BYTEA '\x0' = CAST('\x0' AS BYTES)
+-- => [[true,true]]
+
 CREATE TABLE marks (id INT PRIMARY KEY, g INT, v INT); INSERT INTO marks VALUES (1, 1, 10), (2, 1, 20), (3, 2, 30);
 SELECT (SELECT MAX(v) FROM marks WHERE g = 1), (SELECT MAX(v) FROM marks WHERE g = 2),
        (SELECT MIN(x) FROM (SELECT v AS x FROM marks) s), (SELECT MIN(x) FROM (SELECT g AS x FROM marks) s)

@@ -107,6 +107,7 @@ async fn a_batch_is_all_or_nothing_whichever_partition_objects() {
     assert_eq!(refused, BatchOutcome::Refused { item: 16, present: None });
     assert_eq!(filling("m").increment("m", "k3", 1).commit().await.unwrap_err().code, Code::WrongCodec);
     assert_eq!(filling("m").get("missing", "k").commit().await.unwrap_err().code, Code::NoSuchMap);
+    assert_eq!(filling("m").get("bank/transactions", "k").commit().await.unwrap_err().code, Code::InvalidName);
     let large = keys().fold(client.atomic_batch(), |batch, key| batch.put("m", key, Value::utf8("x".repeat(100_000))));
     assert_eq!(large.commit().await.unwrap_err().code, Code::TooLarge);
     assert_eq!(size(&client, "m").await, 0);

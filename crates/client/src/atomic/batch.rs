@@ -89,7 +89,9 @@ impl Client {
                 reply = send().await;
             }
         }
-        let reply = reply.map_err(|error| match error.code == Code::InvalidName && error.what.contains(TASK) {
+        let refuses_task =
+            |error: &Error| error.code == Code::InvalidName && error.what.starts_with(&format!("{TASK:?}"));
+        let reply = reply.map_err(|error| match refuses_task(&error) {
             true => Error::new(Code::ProtocolMismatch, "a peer runs a release without transactions over several slots")
                 .remedy("upgrade every peer"),
             false => error,

@@ -96,6 +96,8 @@ impl GroupConfig {
             enable_pre_vote: Some(true),
             // A restart always starts a new run, so leadership must be won again.
             enable_leader_restore: Some(false),
+            // Nothing reads these latency records, which would take 150 KiB for each replica.
+            log_stage_capacity: Some(1),
             ..openraft::Config::default()
         };
         let config = config.validate().map_err(|error| Error::new(Code::InvalidConfig, error.to_string()))?;

@@ -84,8 +84,8 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
 }
 
 /// The bootstrap peer that may be killed to drive a peer to its failpoint.
-pub(super) fn killed(grid: &Grid, planned: &Planned) -> Option<usize> {
-    let lead_others = planned.how == How::Moves && planned.peer != GUEST && grid.mover.is_some();
+pub(super) fn killed(planned: &Planned) -> Option<usize> {
+    let lead_others = planned.how == How::Moves && planned.peer != GUEST;
     (planned.how == How::Elections || lead_others).then(|| victim(planned))
 }
 
@@ -154,6 +154,9 @@ async fn elect(grid: &mut Grid, other: usize) {
 
 /// One attempt. Errors are expected while peers crash; the caller retries.
 async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, watched: &[usize], tried: u32) {
+    // The peers take turns, because one may lead only partitions that are of no use to the watched peer.
+    let mut others = (0..GUEST).filter(|at| !watched.contains(at)).cycle();
+    let other = others.nth(tried as usize).unwrap_or_else(|| victim(planned));
     match planned.how {
         How::Writes | How::Absence | How::Start | How::Alone => {}
         How::Pauses => {
@@ -162,9 +165,6 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, watch
             load.go_on();
         }
         How::Elections => {
-            // The peers take turns, because one may lead only partitions in which the watched peer has no vote.
-            let mut others = (0..GUEST).filter(|at| !watched.contains(at)).cycle();
-            let other = others.nth(tried as usize).unwrap_or_else(|| victim(planned));
             grid.until_leads(other).await;
             elect(grid, other).await;
         }
@@ -172,16 +172,16 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, watch
             let has_all = grid.client.partitioning().await.is_ok_and(|state| state.wanted == PARTITIONS);
             drop(grid.client.set_partitions(if has_all { PARTITIONS / 2 } else { PARTITIONS }).await);
         }
-        // The mover already causes moves, but always of the same few partitions. A peer that leads none of them never
-        // takes part, so force elections.
-        How::Moves if grid.mover.is_some() => {
-            if tried > 0 && planned.peer != GUEST {
-                elect(grid, victim(planned)).await;
-            }
-        }
         How::Moves => {
-            let drained = !grid.guest_drained;
-            drop(clock::timeout(TRY, grid.drain_guest(drained)).await);
+            // Always the same few partitions move, chosen by the peers' random ids. A peer that leads none of them
+            // never takes part, so force elections.
+            if tried > 0 && planned.peer != GUEST {
+                elect(grid, other).await;
+            }
+            if grid.mover.is_none() {
+                let drained = !grid.guest_drained;
+                drop(clock::timeout(TRY, grid.drain_guest(drained)).await);
+            }
         }
     }
 }

@@ -143,7 +143,7 @@ async fn everywhere(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyh
     }
     // The peer that is killed to force elections is only armed until its first restart and is not waited for. If it
     // reaches the failpoint first, that counts.
-    let killed = provoke::killed(grid, planned);
+    let killed = provoke::killed(planned);
     let watched: Vec<usize> = (0..grid.peers.len()).filter(|at| Some(*at) != killed).collect();
     let first = provoke::wait(grid, load, planned, &watched).await;
     let mut polls = PollBudget::of(OTHERS, Duration::from_millis(10));

@@ -91,6 +91,19 @@ impl Grid {
         self.client.drain_member("n4", !drained).await.map(drop)
     }
 
+    /// Drains the guest, and waits until it has no replica of a partition.
+    pub(super) async fn empty_guest(&mut self) -> anyhow::Result<()> {
+        self.drain_guest(true).await?;
+        let mut polls = PollBudget::of(SETTLE_TIMEOUT, POLL_INTERVAL);
+        while polls.next().await {
+            let told = self.peers[GUEST].ask(&Ask::Replicas).await?;
+            if matches!(told, Told::Replicas(held) if held.iter().all(|held| held.group == 0)) {
+                return Ok(());
+            }
+        }
+        anyhow::bail!("the guest keeps replicas although it is drained")
+    }
+
     /// Starts continuous moves and waits until one is in progress.
     pub(super) async fn start_moves(&mut self) {
         let mover = Mover::start(&self.client, self.guest_drained);

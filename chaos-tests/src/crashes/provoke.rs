@@ -61,6 +61,14 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
             clock::sleep(Duration::from_secs(1)).await;
             return Ok(());
         }
+        How::Absence if grid.mover.is_some() => {
+            // While one of the four peers is down, the only possible moves are those that fill an empty guest.
+            grid.stop_moves().await;
+            grid.empty_guest().await?;
+            leave(grid, load, planned).await?;
+            grid.start_moves().await;
+            grid.start_peer(planned.peer, Some((planned.point, &actions)))?;
+        }
         How::Start | How::Absence => {
             leave(grid, load, planned).await?;
             grid.until_moving().await;

@@ -288,6 +288,15 @@ async fn a_certificate_expires_and_its_replacement_is_loaded_without_a_restart()
     let renewed = site.issue_for("first", 60 * 86_400);
     site.reaches(&first, EXPIRY, expiry(&renewed)).await;
     second.says("second is ready").await;
+
+    site.reaches(&first, EXPIRY, expiry(&site.issue_for("first", 600))).await;
+    let client = site.client(std::slice::from_ref(&second.address)).await;
+    until("doctor to report the one certificate that ends soon", async || {
+        let findings = client.doctor().await.unwrap().findings;
+        let ending = Vec::from_iter(findings.iter().filter(|finding| finding.kind == "certificate"));
+        matches!(ending[..], [finding] if finding.what.starts_with("first's TLS certificate expires in"))
+    })
+    .await;
 }
 
 #[tokio::test]

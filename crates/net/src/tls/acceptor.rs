@@ -7,7 +7,7 @@ use crate::BoxIo;
 use crate::grpc::RawService;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error};
-use keystead_security::tls::{FIRST_BYTE, Rejected, Service, buffered};
+use keystead_security::tls::{FIRST_BYTE, Rejected, Service, buffered, cert};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -96,6 +96,13 @@ impl Acceptor {
     /// When the peer's certificate expires, in seconds since 1970.
     pub fn expires_at(&self) -> Option<u64> {
         self.state().map(|state| state.certificates.certificate().not_after.max(0).cast_unsigned())
+    }
+
+    /// Seconds since the peer's certificate became valid, and until it expires; the latter is negative afterwards.
+    #[doc(hidden)]
+    pub fn certificate_age_and_time_left(&self) -> Option<(i64, i64)> {
+        let (certificate, now) = (self.state()?.certificates.certificate(), cert::now());
+        Some((now - certificate.not_before, certificate.not_after - now))
     }
 
     /// Failed handshakes in either direction, and connections that were refused for lack of TLS or a certificate.

@@ -148,6 +148,7 @@ impl Doctor {
             away: self.away(),
             unserved_apps: self.unserved_apps(),
             slowness: self.directory.slowness().map(str::to_owned),
+            certificate: parts.ports.network.acceptor().certificate_age_and_time_left(),
             relayed: self.transport.relayed(),
             rebuilding: self.directory.history(|history| history.is_rebuilding()),
         }

@@ -76,6 +76,9 @@ pub struct PeerReport {
     /// Each app whose wanted version has no worker there, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unserved_apps: Vec<(String, String)>,
+    /// Seconds since its TLS certificate became valid, and until it expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<(i64, i64)>,
 }
 
 /// Maximum number of lagging replicas in a report.
@@ -250,6 +253,7 @@ mod tests {
         let keys = vec![HotKey { map: "m".to_owned(), key: "k".to_owned(), percent: 3 }];
         let report = PeerReport {
             unserved_apps: Vec::new(),
+            certificate: None,
             trouble: Some("t".to_owned()),
             clock_offset_ms: -4,
             syncs: Took { count: 5, p50_us: 6, p99_us: 7, max_us: 8 },

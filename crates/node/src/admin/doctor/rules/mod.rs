@@ -21,6 +21,7 @@ type Rule = fn(&GridObservations) -> Vec<Finding>;
 
 const RULES: &[Rule] = &[
     peers::not_serving,
+    peers::expiring_certificate,
     disks::restored,
     movement::meta_group,
     partitions::without_leader,
@@ -80,12 +81,13 @@ fn counted(count: usize, what: &str) -> String {
     if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
 }
 
-/// Formats a duration: `9 s`, `3 min`, `5 h`.
+/// Formats a duration: `9 s`, `3 min`, `5 h`, `9 days`.
 fn duration(ms: u64) -> String {
     match ms / 1000 {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
     }
 }
 

@@ -10,6 +10,8 @@ use keystead_wire::report::{Finding, Severity};
 const CLOCK_MS: u64 = 500;
 /// Memory counts as low above this percentage of the limit.
 const MEMORY_PERCENT: u64 = 90;
+/// A certificate is reported at most this many seconds before it expires.
+const CERTIFICATE_NOTICE: i64 = 14 * 86_400;
 
 pub(super) fn not_serving(observations: &GridObservations) -> Vec<Finding> {
     let Some(why) = &observations.not_ready else { return Vec::new() };
@@ -19,6 +21,23 @@ pub(super) fn not_serving(observations: &GridObservations) -> Vec<Finding> {
         false => "it recovers automatically where possible; the other findings may show the cause",
     };
     vec![Finding::new(severity, "not_ready", format!("the queried peer is not ready: {why}"), remedy)]
+}
+
+pub(super) fn expiring_certificate(observations: &GridObservations) -> Vec<Finding> {
+    let finding = |(peer, report): (&PeerObservations, &PeerReport)| {
+        let (age, left) = report.certificate?;
+        let time = duration(left.unsigned_abs().saturating_mul(1000));
+        // Issuers of short-lived certificates usually renew them when a third of their validity is left.
+        let (severity, when) = match left {
+            ..0 => (Severity::Critical, format!("expired {time} ago")),
+            _ if left < CERTIFICATE_NOTICE.min(age / 3) => (Severity::Warning, format!("expires in {time}")),
+            _ => return None,
+        };
+        let what = format!("{}'s TLS certificate {when}", peer.name);
+        let found = Finding::new(severity, "certificate", what, "replace its files; the peer reloads them");
+        Some(found.shown_by("an expired certificate makes every new connection fail".to_owned()))
+    };
+    observations.reports().filter_map(finding).collect()
 }
 
 pub(super) fn unreachable(observations: &GridObservations) -> Vec<Finding> {

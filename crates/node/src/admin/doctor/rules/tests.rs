@@ -102,6 +102,20 @@ fn a_slow_peer_is_named_with_the_cause() {
 }
 
 #[test]
+fn a_certificate_is_reported_near_its_end() {
+    let with = |age_h: i64, left_h: i64| {
+        move |observations: &mut GridObservations| {
+            report(observations, 2).certificate = Some((age_h * 3600, left_h * 3600));
+        }
+    };
+    check("15 days left", with(8000, 360), &[]);
+    check("13 days left", with(8000, 312), &[(Warning, "certificate", &["n2's", "expires in 13 days"])]);
+    check("a third of a day's validity left", with(16, 8), &[]);
+    check("a sixth left", with(20, 4), &[(Warning, "certificate", &["expires in 4 h"])]);
+    check("expired", with(27, -3), &[(Critical, "certificate", &["expired 3 h ago"])]);
+}
+
+#[test]
 fn an_app_without_a_worker_is_named_with_the_cause() {
     let end = |observations: &mut GridObservations| {
         report(observations, 2).unserved_apps = vec![("bank".to_owned(), "it crashed".to_owned())];

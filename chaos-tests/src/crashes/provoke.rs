@@ -67,6 +67,8 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
             grid.empty_guest().await?;
             leave(grid, load, planned).await?;
             grid.start_moves().await;
+            // Otherwise they would end, and replace the peer's replicas, before it has started.
+            grid.peers[GUEST].kill().await;
             grid.start_peer(planned.peer, Some((planned.point, &actions)))?;
         }
         How::Start | How::Absence => {

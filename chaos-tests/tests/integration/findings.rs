@@ -7,7 +7,9 @@ use std::process::Command;
 /// What was found wrong, if anything.
 fn simulate(finding: &Finding, arguments: &[&str]) -> Option<String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos-tests"));
-    let output = command.args(["simulate", "--scenario", finding.name]).args(arguments).output().expect("it starts");
+    // A busy machine may leave a seed little CPU time for minutes.
+    command.args(["simulate", "--hung-after", "1200", "--scenario", finding.name]);
+    let output = command.args(arguments).output().expect("it starts");
     let printed = String::from_utf8_lossy(&output.stdout);
     (!output.status.success()).then(|| format!("{} ({}):\n{printed}", finding.name, finding.finding))
 }

@@ -3,6 +3,7 @@
 import logging
 import os
 import sys
+import time
 
 import redis
 import rq
@@ -15,6 +16,8 @@ def square(number: int, argument: int) -> int:
     """The job. It records each run outside the grid."""
     with open(os.environ["RUNS_FILE"], "a") as runs:
         runs.write(f"{number}\n")
+    # The other job of the pair then goes to the other worker.
+    time.sleep(0.3)
     return argument * argument
 
 

@@ -77,18 +77,20 @@ class Jobs(Workload):
         self._workers = [
             _Worker(name, self.grid, self.journal, roams=name == "roaming") for name in ("staying", "roaming")
         ]
-        self.add_client("enqueue", 1, self._enqueue)
+        self.add_client("enqueue", 0.5, self._enqueue)
         for worker in self._workers:
             self.add_client(worker.name, 1, worker.supervise)
 
     def _enqueue(self) -> bool:
-        argument = self._random.randrange(1_000_000)
+        """Enqueues two jobs. Waiting clients have no order across peers, so one worker could win every single job."""
         with self._producer.use() as connection:
             queue = rq.Queue(_QUEUE, connection)
             if queue.count >= _LONGEST_QUEUE:
                 return False
-            with self._ledger.attempt((argument,), _is_refusal) as number:
-                queue.enqueue("job_worker.square", number, argument, job_id=str(number), result_ttl=RETENTION_SECONDS)
+            for _ in range(2):
+                value = self._random.randrange(1_000_000)
+                with self._ledger.attempt((value,), _is_refusal) as number:
+                    queue.enqueue("job_worker.square", number, value, job_id=str(number), result_ttl=RETENTION_SECONDS)
         return True
 
     def _runs(self) -> Counter[int]:

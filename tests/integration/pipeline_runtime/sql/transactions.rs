@@ -4,7 +4,7 @@ use super::super::peers::Peers;
 use super::{one_peer, refusal, rows, run};
 use futures::TryStreamExt;
 use keystead::Client;
-use keystead::error::Result;
+use keystead::error::{Code, Error, Result};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 const ACCOUNTS: i64 = 64;
@@ -151,4 +151,39 @@ async fn a_block_that_only_reads_goes_on_while_partitions_split_and_merge() {
     };
     tokio::join!(read(""), read(""), read("WHERE balance = 0"), read("WHERE balance = 0"), change);
     grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_a_stopping_peer_calls_refused_is_not_stored() {
+    const WRITERS: usize = 32;
+    let peers = Peers::start(3, |builder| builder).await;
+    let (client, next) = (&peers.grid(0).client().await.expect("connects"), &AtomicUsize::new(0));
+    run(client, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    let write_until_error = async |writer: usize| loop {
+        let id = next.fetch_add(1, Relaxed);
+        let insert = format!("INSERT INTO t VALUES ({id})");
+        let script = if writer.is_multiple_of(2) { insert } else { format!("BEGIN; {insert}; COMMIT") };
+        if let Err(error) = async { client.sql(&script).await?.collect::<serde_json::Value>().await }.await {
+            return (id, error);
+        }
+        // The client may have moved to a peer that goes on.
+        if id > 2_000 {
+            return (id, Error::new(Code::OutcomeUnknown, "not refused"));
+        }
+    };
+    let stop = async {
+        while next.load(Relaxed) < 4 * WRITERS {
+            keystead::clock::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        // The writes in flight cannot commit before the peer has stopped.
+        let frozen = [peers.freeze(1), peers.freeze(2)];
+        peers.grid(0).node().shutdown().await;
+        drop(frozen);
+    };
+    let (ends, ()) = tokio::join!(futures::future::join_all((0..WRITERS).map(write_until_error)), stop);
+    let survivor = peers.grid(1).client().await.expect("connects");
+    let stored = rows::<(usize,)>(&survivor, "SELECT id FROM t").await;
+    for (id, error) in ends {
+        assert!(error.code != Code::ShuttingDown || !stored.contains(&(id,)), "{id} is stored after: {error}");
+    }
 }

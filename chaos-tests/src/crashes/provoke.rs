@@ -168,6 +168,8 @@ async fn provoke_once(grid: &mut Grid, load: &mut Load, planned: &Planned, watch
     let mut others = (0..GUEST).filter(|at| !watched.contains(at)).cycle();
     let other = others.nth(tried as usize).unwrap_or_else(|| victim(planned));
     match planned.how {
+        // The moves may have replaced the peer's replicas before the guest was killed. Further moves bring them back.
+        How::Absence if tried > 0 && grid.peers[GUEST].has_ended() => drop(grid.start_peer(GUEST, None)),
         How::Writes | How::Absence | How::Start | How::Alone => {}
         How::Pauses => {
             load.pause().await;

@@ -16,15 +16,6 @@ const _: () = assert!(
 /// An error may quote a statement or a row, and must fit into a gRPC header.
 const MAX_TEXT: usize = 1_000;
 
-/// The error of a call that changes something. A stopping peer abandons the call, but other peers may still apply it.
-pub(crate) fn of_change(error: session::Error) -> session::Error {
-    if error.code != Some(Code::ShuttingDown as u16) {
-        return error;
-    }
-    let unknown = Error::new(Code::OutcomeUnknown, "the peer is shutting down, and the change may have been applied");
-    of_statement(unknown.remedy("read the current state through another peer before repeating it"))
-}
-
 /// A statement's error as a coded one.
 pub(crate) fn coded(error: session::Error) -> Error {
     let code = error.code.and_then(Code::from_number).unwrap_or(match error.kind {
@@ -41,7 +32,13 @@ pub(crate) fn coded(error: session::Error) -> Error {
 }
 
 /// The grid's error as a statement's.
-pub(super) fn of_statement(error: Error) -> session::Error {
+pub(super) fn of_statement(mut error: Error) -> session::Error {
+    // `ShuttingDown` says that nothing was done, which a failed read cannot promise for its statement or script.
+    // Other peers may also still apply an abandoned write.
+    if error.code == Code::ShuttingDown {
+        error = Error::new(Code::OutcomeUnknown, "the peer is shutting down, and changes may have been applied")
+            .remedy("run a query again on another peer; check the effects of other statements before repeating them");
+    }
     let kind = match error.code {
         code if code.retry() != Retry::Never => ErrorKind::Unavailable,
         Code::TooLarge => ErrorKind::TooLarge,

@@ -1,6 +1,6 @@
 //! Implements SQL's view of the grid on a node.
 
-use super::errors::{of_change, of_statement};
+use super::errors::of_statement;
 use super::leases::Leases;
 use super::{entries, system};
 use crate::step::map_codec;
@@ -149,14 +149,6 @@ impl PeerHost {
         self.once(call).await.map_err(session::Error::lowered)
     }
 
-    /// As [`PeerHost::lowered`] for a call that writes rows.
-    pub(super) async fn write<T, F: Future<Output = Result<T>>>(
-        &self,
-        call: impl FnOnce(Arc<Node>) -> F,
-    ) -> keystead_stream::Result<T> {
-        self.once(call).await.map_err(|error| of_change(error).lowered())
-    }
-
     /// As [`PeerHost::once`] for an idempotent call, which is repeated through a failover.
     pub(super) async fn call<T, F: Future<Output = Result<T>>>(
         &self,
@@ -206,7 +198,6 @@ impl Host for PeerHost {
     async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> session::Result<()> {
         self.call(|node| async move { change_metadata(&node, &|view| catalog::replace(view, name, old, new)).await })
             .await
-            .map_err(of_change)
     }
 
     fn store(&self) -> Option<&dyn session::Store> {
@@ -215,16 +206,12 @@ impl Host for PeerHost {
 
     async fn launch(&self, name: &str, arguments: serde_json::Value) -> session::Result<()> {
         let arguments = &arguments;
-        self.call(|node| async move { node.pipelines.launch(name, job::KIND, arguments.clone()).await.map(drop) })
-            .await
-            .map_err(of_change)
+        self.call(|node| async move { node.pipelines.launch(name, job::KIND, arguments.clone()).await.map(drop) }).await
     }
 
     async fn launch_graph(&self, name: &str, arguments: serde_json::Value) -> session::Result<()> {
         let (kind, arguments) = (keystead_graph::job::KIND, &arguments);
-        self.call(|node| async move { node.pipelines.launch(name, kind, arguments.clone()).await.map(drop) })
-            .await
-            .map_err(of_change)
+        self.call(|node| async move { node.pipelines.launch(name, kind, arguments.clone()).await.map(drop) }).await
     }
 
     async fn feed(
@@ -260,9 +247,7 @@ impl Host for PeerHost {
             .name(name)
             .kind(job::KIND, arguments)
             .allow_non_restored_state(is_lenient);
-        self.once(|node| async move { node.pipelines.restore_savepoint(restore).await.map(drop) })
-            .await
-            .map_err(of_change)
+        self.once(|node| async move { node.pipelines.restore_savepoint(restore).await.map(drop) }).await
     }
 
     async fn saved(&self, savepoint: &str) -> session::Result<Option<Metadata>> {
@@ -297,17 +282,15 @@ impl Host for PeerHost {
     }
 
     async fn finished(&self, name: &str) -> session::Result<()> {
-        let is_temporary = self.leases.holds(name);
         self.once(|node| async move {
             let mut views = node.directory.watch_view();
+            let is_temporary = self.leases.holds(name);
             while !if is_temporary { has_query_finished(&node, name)? } else { has_finished(&node, name)? } {
                 views.changed().await.map_err(|_| stopped())?;
             }
             Ok(())
         })
         .await
-        // A job goes on without this peer.
-        .map_err(|error| if is_temporary { error } else { of_change(error) })
     }
 
     async fn cancel(&self, name: &str) -> session::Result<()> {
@@ -324,9 +307,7 @@ impl Host for PeerHost {
     }
 
     async fn savepoint(&self, name: &str, directory: Option<&str>, stop: bool) -> session::Result<String> {
-        self.once(|node| async move { Ok(node.pipelines.create_savepoint(name, directory, stop).await?.url) })
-            .await
-            .map_err(of_change)
+        self.once(|node| async move { Ok(node.pipelines.create_savepoint(name, directory, stop).await?.url) }).await
     }
 
     async fn poll(&self, name: &str, sink: &str, token: Option<Bytes>) -> session::Result<Outputs> {

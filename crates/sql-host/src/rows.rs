@@ -293,7 +293,7 @@ impl RowStore for PeerHost {
     }
 
     async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> keystead_stream::Result<Vec<usize>> {
-        self.write(|node| async move {
+        self.lowered(|node| async move {
             let (changes, requests) = divide(&node, map, codec, changes)?;
             let writes = stream::iter(requests).map(|request| change_each(&node, map, &changes, request));
             writes.buffer_unordered(PARALLEL_REQUESTS).try_concat().await
@@ -308,7 +308,7 @@ impl RowStore for PeerHost {
         shard: u32,
         changes: Vec<Change>,
     ) -> keystead_stream::Result<()> {
-        self.write(|node| async move {
+        self.lowered(|node| async move {
             let (mut changes, requests) = divide(&node, map, codec, changes)?;
             for request in requests {
                 let values = request.into_iter().filter_map(|at| changes[at].value.take()).collect();
@@ -374,7 +374,7 @@ impl Store for PeerHost {
     }
 
     async fn push(&self, map: &str, codec: MapCodec, batch: Batch) -> keystead_stream::Result<[u64; 2]> {
-        self.write(|node| async move { push::push(&node, map, codec, batch).await }).await
+        self.lowered(|node| async move { push::push(&node, map, codec, batch).await }).await
     }
 
     fn begin(&self) -> Option<Arc<dyn Transaction>> {
@@ -405,7 +405,7 @@ impl Store for PeerHost {
                 (None, _) => return self.change(map, codec, changes).await.map(|failed| failed.is_empty()),
             };
             let divided = &divided;
-            let written = self.write(|node| async move {
+            let written = self.lowered(|node| async move {
                 match change_some(&node, map, divided, whole).await {
                     // The keys are in several partitions now, so they need locks.
                     Err(error) if error.code == Code::CrossSlot => Ok(None),
@@ -416,7 +416,7 @@ impl Store for PeerHost {
                 return Ok(failed.is_empty());
             }
         }
-        self.write(|node| async move {
+        self.lowered(|node| async move {
             let (view, mut all) = (node.directory.view(), Changes::new(node.snapshots.links().clone()));
             let (map, shard) = (descriptor(&view, map)?, shard.map(|shard| table::shard(map, shard)));
             for change in divided {

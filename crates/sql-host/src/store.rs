@@ -1,7 +1,7 @@
 //! Creates the maps of SQL's tables, and launches and replaces the jobs of views.
 
 use super::host::{PeerHost, change_metadata, unless_absent};
-use crate::errors::{of_change, of_statement};
+use crate::errors::of_statement;
 use crate::functions;
 use crate::rows::{REQUEST_ROWS, act, execute, require_version};
 use keystead_base::error::{Code, Error};
@@ -32,7 +32,6 @@ impl Store for PeerHost {
     async fn name_function(&self, name: &str, function: Option<&str>) -> session::Result<()> {
         self.call(|node| async move { change_metadata(&node, &|view| functions::rename(view, name, function)).await })
             .await
-            .map_err(of_change)
     }
 
     fn secrets(&self) -> BTreeMap<String, Option<Origin>> {
@@ -52,7 +51,7 @@ impl Store for PeerHost {
             Origin::Variable(name) => secrets::Origin::Variable(name),
         });
         let replace = &|view: &MetaView| secrets::replace(view, name, exists, new.as_ref());
-        self.call(|node| async move { change_metadata(&node, replace).await }).await.map_err(of_change)
+        self.call(|node| async move { change_metadata(&node, replace).await }).await
     }
 
     fn has_map(&self, map: &str) -> bool {
@@ -85,9 +84,7 @@ impl Store for PeerHost {
         (old, new): (&str, &str),
     ) -> session::Result<()> {
         let define = &|view: &MetaView| catalog::replace(view, name, Some(old), Some(new));
-        self.once(|node| async move { node.pipelines.replace(session::job::KIND, job, standby, define).await })
-            .await
-            .map_err(of_change)
+        self.once(|node| async move { node.pipelines.replace(session::job::KIND, job, standby, define).await }).await
     }
 
     async fn replace_objects(&self, changes: &[(&str, Option<&str>, Option<&str>)]) -> session::Result<()> {
@@ -100,7 +97,6 @@ impl Store for PeerHost {
             change_metadata(&node, replace).await
         })
         .await
-        .map_err(of_change)
     }
 
     async fn create_map(&self, map: &str, formats: (KeyFormat, MapCodec)) -> session::Result<()> {
@@ -129,7 +125,6 @@ impl Store for PeerHost {
             change_metadata(&node, create).await
         })
         .await
-        .map_err(of_change)
     }
 
     async fn mirror(&self, map: &str, stream: &str) -> session::Result<()> {
@@ -154,7 +149,6 @@ impl Store for PeerHost {
             }
         })
         .await
-        .map_err(of_change)
     }
 
     async fn flush(&self, job: Option<&str>) -> session::Result<Vec<(String, session::Error)>> {

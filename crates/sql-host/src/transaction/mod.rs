@@ -339,7 +339,7 @@ impl Transaction for Open {
 
     async fn commit(&self) -> keystead_stream::Result<()> {
         let host = &self.shared.host;
-        host.write(|node| async move {
+        host.lowered(|node| async move {
             let mut changes = Changes::new(node.snapshots.links().clone());
             self.shared.buffer.lock().drain_into(&mut changes)?;
             let is_committed = changes.commit(host.random_id()).await?;

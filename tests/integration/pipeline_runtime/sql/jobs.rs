@@ -80,9 +80,27 @@ async fn a_streaming_query_ends_with_its_client_or_its_peer() {
             break error;
         }
     };
-    assert!(matches!(error.code, Code::OutcomeUnknown | Code::ShuttingDown), "{error}");
+    assert_eq!(error.code, Code::OutcomeUnknown, "{error}");
     until("the orphan is cancelled", async || client.pipelines().list().await.is_ok_and(|all| all.is_empty())).await;
     assert_eq!(rows::<(i32,)>(&client, "SELECT 1").await, [(1,)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_has_written_is_not_called_refused_when_its_peer_stops() {
+    let (grid, client) = one_peer(|builder| builder).await;
+    run(&client, &format!("{TICKS} CREATE TABLE t (id INT PRIMARY KEY)")).await;
+    let mut result = client.sql("INSERT INTO t VALUES (1); SELECT COUNT(*) FROM ticks").await.expect("starts");
+    assert!(result.next_rows().await.expect("rows").is_some());
+    let read_to_error = async {
+        loop {
+            if let Err(error) = result.next_rows().await {
+                return error;
+            }
+        }
+    };
+    let (error, ()) = tokio::join!(read_to_error, grid.node().shutdown());
+    // The peer says so itself. The client's error for a broken connection has the same code.
+    assert!(error.code == Code::OutcomeUnknown && error.what.contains("shutting down"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

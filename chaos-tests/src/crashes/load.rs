@@ -20,6 +20,8 @@ pub(super) const COUNTERS: &str = "counters";
 const WORKERS: usize = 6;
 /// Keys of a worker.
 const KEYS: u64 = 16;
+/// Enough keys for each partition to have some.
+const SPREAD_KEYS: u32 = 128;
 /// Padding per value, so that logs grow.
 const FILLING: usize = 200;
 /// Between two operations of a worker.
@@ -221,6 +223,13 @@ impl Load {
             }
         }
         true
+    }
+
+    /// Sends unchecked writes to all partitions at once, and gives up on them after `time`. The workers cannot do this
+    /// while peers are dead, because each soon waits for one of those.
+    pub(super) async fn write_everywhere(&self, time: Duration) {
+        let put = async |number| self.client.put(ENTRIES, &format!("spread-{number}"), Value::utf8("")).await;
+        drop(clock::timeout(time, futures::future::join_all((0..SPREAD_KEYS).map(put))).await);
     }
 
     /// Pauses the workers after their in-flight operations.

@@ -38,7 +38,10 @@ pub(super) async fn to_the_point(grid: &mut Grid, load: &mut Load, planned: &Pla
             for _ in 0..TRIES {
                 grid.until_leads(planned.peer).await;
                 leave(grid, load, planned).await?;
+                // A move can take seconds to begin while a peer is dead, and the logs must not be purged meanwhile.
+                load.pause().await;
                 grid.until_moving().await;
+                load.go_on();
                 grid.start_peer(planned.peer, Some((planned.point, &actions)))?;
                 if ends(grid, &[planned.peer]).await {
                     return Ok(());
@@ -118,7 +121,7 @@ async fn leave(grid: &mut Grid, load: &mut Load, planned: &Planned) -> anyhow::R
             for at in others() {
                 grid.peers[at].kill().await;
             }
-            clock::sleep(ALONE).await;
+            load.write_everywhere(ALONE).await;
             grid.peers[planned.peer].kill().await;
             for at in others() {
                 grid.start_peer(at, None)?;

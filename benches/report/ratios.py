@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from .figures import Figures
+from .sections.operations import OVERLOADS
 
 
 class Headline(NamedTuple):
@@ -27,6 +28,11 @@ def gelly(figures: Figures, algorithm: str) -> float:
     """The seconds of Gelly's fastest variant."""
     variants = ["gelly", "gelly-gsa"] if algorithm == "components" else ["gelly"]
     return min(figures.median(f"{algorithm}, {variant}") for variant in variants)
+
+
+def overload_shares(figures: Figures) -> list[float]:
+    """The share of its peak that each load completes."""
+    return [figures.ratio(f"{load}, completed", f"{load}, peak") for load in OVERLOADS]
 
 
 def _of(ours: str, theirs: str) -> Callable[[Figures], float]:

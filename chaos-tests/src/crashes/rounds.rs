@@ -21,8 +21,11 @@ use std::time::Duration;
 const OTHERS: Duration = Duration::from_millis(1500);
 /// Acknowledged writes before a round's fault, so that it meets a grid at work.
 const WARM: u64 = 30;
-/// Attempts to make a crash coincide with a move.
-const TRIES: u32 = 5;
+/// Attempts to make a crash coincide with a move. At a failpoint just at a move's start or after its end, a poll shows
+/// a move in only about two attempts of five.
+const TRIES: u32 = 25;
+/// How many successive hits of a move's failpoint the attempts cycle through. Later ones would take too long to reach.
+const HITS: u32 = 5;
 /// Timeout for the warm-up writes.
 const SLOW: Duration = Duration::from_secs(30);
 
@@ -80,20 +83,20 @@ pub async fn run(options: &Options, mut told: impl FnMut(&Row)) -> anyhow::Resul
     Ok(table)
 }
 
-/// A round that must crash during a move; retried if the move finished just before.
-async fn moving_round(grid: &mut Grid, load: &mut Load, planned: &Planned, all: bool) -> Row {
-    let (mut planned, mut tries) = (*planned, 0);
+/// A round that must crash during a move; repeated if it had no finding, but no move was seen.
+async fn moving_round(grid: &mut Grid, load: &mut Load, first: &Planned, all: bool) -> Row {
+    let (mut planned, mut tries) = (*first, 0);
     loop {
         tries += 1;
         grid.start_moves().await;
         let mut row = round(grid, load, &planned, all).await;
         if row.amid || tries == TRIES || !row.findings.is_empty() {
             row.findings.extend((!row.amid).then(|| "nothing moved when the peer died".to_owned()));
-            return row;
+            return Row { repeats: tries - 1, ..row };
         }
         planned.skip = match planned.how {
             // The first hits of a move can come before a poll has shown it.
-            How::Moves => planned.skip + 1,
+            How::Moves => first.skip + tries % HITS,
             // After the same number of hits, the crash would fall into the same pause between two moves.
             _ => planned.skip / 2,
         };

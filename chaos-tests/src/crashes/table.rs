@@ -13,6 +13,8 @@ pub struct Row {
     pub reached: bool,
     /// Whether a partition moved when a peer died there.
     pub amid: bool,
+    /// How often the round was repeated because no partition moved.
+    pub repeats: u32,
     /// How often a process died there, those included that were started again within the round.
     pub died: u32,
     /// Processes that were started again, those that were killed on the way included.
@@ -42,10 +44,11 @@ impl Table {
 
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Row { point, armed, reached, amid, died, restarts, operations, seconds, findings } = self;
+        let Row { point, armed, reached, amid, repeats, died, restarts, operations, seconds, findings } = self;
         let [to_it, serves, rests] = seconds;
         let [reached, amid] = [reached, amid].map(|is_so| if *is_so { "yes" } else { "no" });
-        write!(f, "{point:<26} {armed:<5} {reached:>7} {died:>5} {amid:>6} {restarts:>9} {operations:>11} ")?;
+        write!(f, "{point:<26} {armed:<5} {reached:>7} {died:>5} {amid:>6} {repeats:>7} ")?;
+        write!(f, "{restarts:>9} {operations:>11} ")?;
         write!(f, "{to_it:>8.1} {serves:>8.1} {rests:>8.1} {:>9}", findings.len())
     }
 }
@@ -53,7 +56,7 @@ impl fmt::Display for Row {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:<26} {:<5} {:>7} {:>5} ", "point", "armed", "reached", "died")?;
-        write!(f, "{:>6} {:>9} ", "moving", "restarts")?;
+        write!(f, "{:>6} {:>7} {:>9} ", "moving", "repeats", "restarts")?;
         write!(f, "{:>11} ", "operations")?;
         writeln!(f, "{:>8} {:>8} {:>8} {:>9}", "to it s", "serves s", "equal s", "findings")?;
         for row in &self.rows {
@@ -63,6 +66,7 @@ impl fmt::Display for Table {
             point: format!("{} rounds", self.rows.len()),
             reached: self.rows.iter().all(|row| row.reached),
             amid: self.rows.iter().all(|row| row.amid),
+            repeats: self.rows.iter().map(|row| row.repeats).sum(),
             died: self.rows.iter().map(|row| row.died).sum(),
             restarts: self.rows.iter().map(|row| row.restarts).sum(),
             operations: self.rows.iter().map(|row| row.operations).sum(),

@@ -3,6 +3,8 @@
 use super::peers::{Peers, report_until, stage};
 use crate::common::until;
 use keystead::GridBuilder;
+use keystead::client::RunningPipeline;
+use keystead::error::{Code, Result};
 use keystead::graph::{Edge, LiveGraph, Neighbours};
 use keystead::stream::{DAY, Disorder, Pipeline, Timestamp};
 use rand::prelude::*;
@@ -41,15 +43,27 @@ fn agrees(found: &Neighbours, (first, second): (u64, u64)) -> bool {
     (found.first, found.is_exact) == (first, second <= BOUND) && found.second.abs_diff(second) <= error
 }
 
+/// Repeats a push while the pipeline works off its backlog, which can outlast a deadline in a debug build.
+async fn despite_backpressure(pipeline: &RunningPipeline, mut push: impl AsyncFnMut() -> Result<()>) {
+    let mut before = None;
+    while let Err(error) = push().await {
+        assert_eq!(error.code, Code::Overloaded, "{error}");
+        let report = report_until(pipeline, "a report", |_| true).await;
+        let received: u64 = report.stages.iter().map(|stage| stage.events_in).sum();
+        eprintln!("a push was refused after the stages had received {received} events");
+        assert_ne!(before.replace(received), Some(received), "the pipeline stood still between two refusals");
+    }
+}
+
 async fn assert_counts_through_a_kill_and_a_join(edges: &[Timed]) {
     let mut peers = Peers::start(3, register).await;
     let pipeline = peers.client().await.pipelines().launch("week", &()).await.unwrap();
     let (mut pusher, mut sent, mut estimates) = (pipeline.pusher("edges", "test"), 0, 0);
     for (number, part) in edges.chunks(edges.len().div_ceil(4)).enumerate() {
         for edge in part {
-            pusher.send(edge).await.unwrap();
+            despite_backpressure(&pipeline, async || pusher.send(edge).await).await;
         }
-        pusher.flush().await.unwrap();
+        despite_backpressure(&pipeline, async || pusher.flush().await).await;
         sent += part.len();
         if number == 1 {
             peers.kill((0..3).find(|at| peers.leads(*at) > 0).unwrap());

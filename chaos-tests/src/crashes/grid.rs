@@ -104,11 +104,10 @@ impl Grid {
         anyhow::bail!("the guest keeps replicas although it is drained")
     }
 
-    /// Starts continuous moves and waits until one is in progress.
-    pub(super) async fn start_moves(&mut self) {
-        let mover = Mover::start(&self.client, self.guest_drained);
-        mover.until_moving().await;
-        self.mover = Some(mover);
+    /// Starts continuous moves and waits until one is in progress. Returns false if none began.
+    pub(super) async fn start_moves(&mut self) -> bool {
+        let mover = self.mover.insert(Mover::start(&self.client, self.guest_drained));
+        mover.until_moving().await
     }
 
     /// Stops triggering moves.

@@ -43,10 +43,15 @@ impl Mover {
         self.state.moving.load(Relaxed)
     }
 
-    /// Waits until something moves.
-    pub(super) async fn until_moving(&self) {
+    /// Waits until something moves. Returns false if nothing did in time.
+    pub(super) async fn until_moving(&self) -> bool {
         let mut polls = PollBudget::of(WAIT, POLL_INTERVAL);
-        while !self.is_moving() && polls.next().await {}
+        while !self.is_moving() {
+            if !polls.next().await {
+                return false;
+            }
+        }
+        true
     }
 
     /// Waits until something moves to the guest.

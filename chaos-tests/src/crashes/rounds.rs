@@ -24,7 +24,8 @@ const WARM: u64 = 30;
 /// Attempts to make a crash coincide with a move. At a failpoint just at a move's start or after its end, a poll shows
 /// a move in only about two attempts of five.
 const TRIES: u32 = 25;
-/// How many successive hits of a move's failpoint the attempts cycle through. Later ones would take too long to reach.
+/// How many different hits of a failpoint the attempts cycle through. Further ones would take too long to reach, or
+/// all be the first.
 const HITS: u32 = 5;
 /// Timeout for the warm-up writes.
 const SLOW: Duration = Duration::from_secs(30);
@@ -83,24 +84,30 @@ pub async fn run(options: &Options, mut told: impl FnMut(&Row)) -> anyhow::Resul
     Ok(table)
 }
 
-/// A round that must crash during a move; repeated if it had no finding, but no move was seen.
+/// A round that must crash during a move; repeated if it had no finding, but missed the moves.
 async fn moving_round(grid: &mut Grid, load: &mut Load, first: &Planned, all: bool) -> Row {
-    let (mut planned, mut tries) = (*first, 0);
+    let mut repeats = 0;
     loop {
-        tries += 1;
-        grid.start_moves().await;
-        let mut row = round(grid, load, &planned, all).await;
-        if row.amid || tries == TRIES || !row.findings.is_empty() {
+        let moves = grid.start_moves().await;
+        let mut row = round(grid, load, &attempt(first, repeats), all).await;
+        // If no move even begins, further attempts would only wait for one.
+        if row.amid || !moves || repeats + 1 == TRIES || !row.findings.is_empty() {
             row.findings.extend((!row.amid).then(|| "nothing moved when the peer died".to_owned()));
-            return Row { repeats: tries - 1, ..row };
+            return Row { repeats, ..row };
         }
-        planned.skip = match planned.how {
-            // The first hits of a move can come before a poll has shown it.
-            How::Moves => first.skip + tries % HITS,
-            // After the same number of hits, the crash would fall into the same pause between two moves.
-            _ => planned.skip / 2,
-        };
+        repeats += 1;
     }
+}
+
+/// The plan of a round that has missed the moves `repeats` times.
+fn attempt(first: &Planned, repeats: u32) -> Planned {
+    let skip = match first.how {
+        // The first hits of a move can come before a poll has shown it.
+        How::Moves => first.skip + repeats % HITS,
+        // After the same number of hits, the crash would fall into the same pause between two moves.
+        _ => first.skip >> (repeats % HITS),
+    };
+    Planned { skip, ..*first }
 }
 
 /// Counters at the start of a round.
@@ -229,6 +236,16 @@ async fn full_round(grid: &mut Grid, load: &mut Load, name: &str) -> Row {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn attempts_cycle_through_hits_near_the_planned_one() {
+        let skips = |how, skip| -> Vec<u32> {
+            let first = Planned { point: "point", peer: 0, how, skip, all: false };
+            (0..TRIES).map(|repeats| attempt(&first, repeats).skip).collect()
+        };
+        assert_eq!(skips(How::Moves, 1), [1, 2, 3, 4, 5].repeat(5));
+        assert_eq!(skips(How::Absence, 100), [100, 50, 25, 12, 6].repeat(5));
+    }
 
     #[test]
     fn deaths_at_the_point_are_planned_and_everything_else_is_a_finding() {

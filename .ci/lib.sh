@@ -159,13 +159,19 @@ install_python_packages() {
     set_variable KEYSTEAD_PYTHON "$PWD/$venv/bin/python"
 }
 
-# Installs the programs that tests use. Where one cannot be installed, the summary lists its tests as skipped.
+# expected COMMAND...: runs an installation, and succeeds if the tests must find its programs. On GitHub they always
+# must, because nobody reads the summary of a run that passed.
+expected() {
+  "$@" || [[ -n ${GITHUB_ACTIONS-} ]]
+}
+
+# Installs the programs that tests use. Where one is not expected, the summary lists its tests as skipped.
 install_prerequisites() {
   if [[ -d ../shared ]]; then require shared; fi
-  if install_python_packages; then require python duckdb grpcio psycopg playwright; fi
-  if install_package redis-server redis-server; then require redis; fi
-  if install_package psql postgresql-client; then require psql; fi
-  if install_package chromium chromium; then require chromium; fi
+  if expected install_python_packages; then require python duckdb grpcio psycopg playwright; fi
+  if expected install_package redis-server redis-server; then require redis; fi
+  if expected install_package psql postgresql-client; then require psql; fi
+  if expected install_package chromium chromium; then require chromium; fi
 }
 
 # Also generates the Go code, which the example's test needs. Run install_prerequisites first.

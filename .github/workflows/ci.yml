@@ -12,8 +12,9 @@ on:
 permissions:
   contents: read
 
+# A group keeps only its newest waiting run, so each push has its own.
 concurrency:
-  group: ${{ github.event_name }}-${{ github.ref }}
+  group: ${{ github.event_name }}-${{ github.event_name == 'push' && github.sha || github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
@@ -96,11 +97,24 @@ jobs:
           package-manager-cache: false
       - name: Run the check
         run: ${{ matrix.command }}
+      - name: Keep the logs and ledgers of a failed soak
+        if: failure() && endsWith(matrix.command, ' soak')
+        uses: actions/upload-artifact@v6
+        with:
+          name: soak
+          # The keys and the peers' data are in folders, which these patterns leave out.
+          path: |
+            /tmp/keystead-soak-*/*.log
+            /tmp/keystead-soak-*/*.json*
+            /tmp/keystead-soak-*/*.csv
+            /tmp/keystead-soak-*/*.txt
+          retention-days: 14
 
   packages:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    # The most that GitHub allows: `dist` optimises all of DataFusion.
+    timeout-minutes: 360
     # Its glibc, 2.36, is the oldest on which the binary runs.
     container:
       image: rust:1.100-bookworm
@@ -121,7 +135,10 @@ jobs:
         run: |
           cargo package --workspace --no-verify
           mkdir -p target/artifacts/crates
-          cp target/package/*.crate target/artifacts/crates
+          for archive in target/package/*.crate; do
+            manifest=$(tar -xzOf "$archive" "$(basename "$archive" .crate)/Cargo.toml")
+            grep -qx 'publish = false' <<<"$manifest" || cp "$archive" target/artifacts/crates
+          done
       - name: Build the binary
         # An artifact loses its files' modes, which the archive keeps.
         run: |

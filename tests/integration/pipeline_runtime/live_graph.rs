@@ -43,13 +43,18 @@ fn agrees(found: &Neighbours, (first, second): (u64, u64)) -> bool {
     (found.first, found.is_exact) == (first, second <= BOUND) && found.second.abs_diff(second) <= error
 }
 
-/// Repeats a push while the pipeline works off its backlog, which can outlast a deadline in a debug build.
+/// The events that all stages have received. It shows that the pipeline is working off a backlog, which in a debug build
+/// can outlast any deadline.
+async fn received(pipeline: &RunningPipeline) -> u64 {
+    report_until(pipeline, "a report", |_| true).await.stages.iter().map(|stage| stage.events_in).sum()
+}
+
+/// Repeats a refused push, as long as the pipeline makes progress.
 async fn despite_backpressure(pipeline: &RunningPipeline, mut push: impl AsyncFnMut() -> Result<()>) {
     let mut before = None;
     while let Err(error) = push().await {
         assert_eq!(error.code, Code::Overloaded, "{error}");
-        let report = report_until(pipeline, "a report", |_| true).await;
-        let received: u64 = report.stages.iter().map(|stage| stage.events_in).sum();
+        let received = received(pipeline).await;
         eprintln!("a push was refused after the stages had received {received} events");
         assert_ne!(before.replace(received), Some(received), "the pipeline stood still between two refusals");
     }
@@ -71,12 +76,15 @@ async fn assert_counts_through_a_kill_and_a_join(edges: &[Timed]) {
         }
         report_until(&pipeline, "the edges", |report| stage(report, "edges").events_in == sent as u64).await;
         let expected = counted(&edges[..sent]);
-        until("the counts agree", async || {
+        let counts_agree = async || {
             let found = pipeline.state("week/counts").scan::<String, Neighbours>().collect().await.unwrap_or_default();
             found.len() == expected.len()
                 && found.iter().all(|(id, it)| expected.get(&**id).is_some_and(|own| agrees(it, *own)))
-        })
-        .await;
+        };
+        while !counts_agree().await {
+            let before = received(&pipeline).await;
+            until("the counts or progress", async || counts_agree().await || received(&pipeline).await != before).await;
+        }
         estimates += expected.values().filter(|(_, second)| *second > BOUND).count();
     }
     assert!(estimates > 0);

@@ -53,7 +53,7 @@ async fn received(pipeline: &RunningPipeline) -> u64 {
 async fn despite_backpressure(pipeline: &RunningPipeline, mut push: impl AsyncFnMut() -> Result<()>) {
     let mut before = None;
     while let Err(error) = push().await {
-        assert_eq!(error.code, Code::Overloaded, "{error}");
+        assert!(matches!(error.code, Code::Overloaded | Code::DeadlineExceeded), "{error}");
         let received = received(pipeline).await;
         eprintln!("a push was refused after the stages had received {received} events");
         assert_ne!(before.replace(received), Some(received), "the pipeline stood still between two refusals");

@@ -1,15 +1,17 @@
 //! A live graph on a grid, beside a program that recomputes the counts from all edges.
 
 use super::peers::{Peers, report_until, stage};
-use crate::common::until;
+use crate::common::TIMEOUT;
 use keystead::GridBuilder;
 use keystead::client::RunningPipeline;
-use keystead::error::{Code, Result};
+use keystead::clock::{self, Instant};
+use keystead::error::{Code, Error, Result};
 use keystead::graph::{Edge, LiveGraph, Neighbours};
 use keystead::stream::{DAY, Disorder, Pipeline, Timestamp};
 use rand::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
 
 const DAY_MS: i64 = 86_400_000;
 const BOUND: u64 = 25;
@@ -43,32 +45,43 @@ fn agrees(found: &Neighbours, (first, second): (u64, u64)) -> bool {
     (found.first, found.is_exact) == (first, second <= BOUND) && found.second.abs_diff(second) <= error
 }
 
-/// The events that all stages have received. It shows that the pipeline is working off a backlog, which in a debug build
-/// can outlast any deadline.
-async fn received(pipeline: &RunningPipeline) -> u64 {
-    report_until(pipeline, "a report", |_| true).await.stages.iter().map(|stage| stage.events_in).sum()
-}
-
-/// Repeats a refused push, as long as the pipeline makes progress.
-async fn despite_backpressure(pipeline: &RunningPipeline, mut push: impl AsyncFnMut() -> Result<()>) {
-    let mut before = None;
-    while let Err(error) = push().await {
-        assert!(matches!(error.code, Code::Overloaded | Code::DeadlineExceeded), "{error}");
-        let received = received(pipeline).await;
-        eprintln!("a push was refused after the stages had received {received} events");
-        assert_ne!(before.replace(received), Some(received), "the pipeline stood still between two refusals");
+/// Repeats an attempt that met backpressure, at most `retries` times and only while the stages receive events.
+async fn despite_backlog(pipeline: &RunningPipeline, retries: u32, mut attempt: impl AsyncFnMut() -> Result<()>) {
+    let (mut before, mut failures) = (None, 0);
+    while let Err(error) = attempt().await {
+        failures += 1;
+        let is_backlog = matches!(error.code, Code::Overloaded | Code::DeadlineExceeded);
+        assert!(is_backlog && failures <= retries, "attempt {failures}: {error}");
+        let report = report_until(pipeline, "a report", |_| true).await;
+        let received: u64 = report.stages.iter().map(|stage| stage.events_in).sum();
+        eprintln!("attempt {failures} failed after the stages had received {received} events: {error}");
+        assert_ne!(before.replace(received), Some(received), "the pipeline stood still between two attempts");
     }
 }
 
-async fn assert_counts_through_a_kill_and_a_join(edges: &[Timed]) {
+async fn await_counts(pipeline: &RunningPipeline, expected: &BTreeMap<&str, (u64, u64)>) -> Result<()> {
+    let give_up = Instant::now() + TIMEOUT;
+    while Instant::now() < give_up {
+        let found = pipeline.state("week/counts").scan::<String, Neighbours>().collect().await.unwrap_or_default();
+        if found.len() == expected.len()
+            && found.iter().all(|(id, it)| expected.get(&**id).is_some_and(|own| agrees(it, *own)))
+        {
+            return Ok(());
+        }
+        clock::sleep(Duration::from_millis(20)).await;
+    }
+    Err(Error::new(Code::DeadlineExceeded, "the counts do not agree"))
+}
+
+async fn assert_counts_through_a_kill_and_a_join(edges: &[Timed], retries: u32) {
     let mut peers = Peers::start(3, register).await;
     let pipeline = peers.client().await.pipelines().launch("week", &()).await.unwrap();
     let (mut pusher, mut sent, mut estimates) = (pipeline.pusher("edges", "test"), 0, 0);
     for (number, part) in edges.chunks(edges.len().div_ceil(4)).enumerate() {
         for edge in part {
-            despite_backpressure(&pipeline, async || pusher.send(edge).await).await;
+            despite_backlog(&pipeline, retries, async || pusher.send(edge).await).await;
         }
-        despite_backpressure(&pipeline, async || pusher.flush().await).await;
+        despite_backlog(&pipeline, retries, async || pusher.flush().await).await;
         sent += part.len();
         if number == 1 {
             peers.kill((0..3).find(|at| peers.leads(*at) > 0).unwrap());
@@ -76,15 +89,7 @@ async fn assert_counts_through_a_kill_and_a_join(edges: &[Timed]) {
         }
         report_until(&pipeline, "the edges", |report| stage(report, "edges").events_in == sent as u64).await;
         let expected = counted(&edges[..sent]);
-        let counts_agree = async || {
-            let found = pipeline.state("week/counts").scan::<String, Neighbours>().collect().await.unwrap_or_default();
-            found.len() == expected.len()
-                && found.iter().all(|(id, it)| expected.get(&**id).is_some_and(|own| agrees(it, *own)))
-        };
-        while !counts_agree().await {
-            let before = received(&pipeline).await;
-            until("the counts or progress", async || counts_agree().await || received(&pipeline).await != before).await;
-        }
+        despite_backlog(&pipeline, retries, async || await_counts(&pipeline, &expected).await).await;
         estimates += expected.values().filter(|(_, second)| *second > BOUND).count();
     }
     assert!(estimates > 0);
@@ -95,7 +100,7 @@ async fn the_counts_of_a_power_law_graph_are_a_plain_programs() {
     let mut random = StdRng::seed_from_u64(1);
     let mut vertex = || ((random.random::<f64>().powi(4) * 900.0) as u64).to_string();
     let edges = Vec::from_iter((0..2_000).map(|at| (vertex(), vertex(), 5 + at * DAY_MS / 70)));
-    assert_counts_through_a_kill_and_a_join(&edges).await;
+    assert_counts_through_a_kill_and_a_join(&edges, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,5 +116,6 @@ async fn the_counts_of_customers_and_products_are_a_plain_programs() {
         edges.push((format!("customer:{}", &line[6]), format!("product:{}", &line[1]), time));
     }
     assert!(edges.is_sorted_by_key(|edge| edge.2));
-    assert_counts_through_a_kill_and_a_join(&edges).await;
+    // A debug build beside other tests needs longer than one deadline for this many edges.
+    assert_counts_through_a_kill_and_a_join(&edges, 5).await;
 }

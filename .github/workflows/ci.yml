@@ -98,7 +98,8 @@ jobs:
       - name: Run the check
         run: ${{ matrix.command }}
       - name: Keep the logs and ledgers of a failed soak
-        if: failure() && endsWith(matrix.command, ' soak')
+        # A job that reaches its time limit counts as cancelled.
+        if: (failure() || cancelled()) && endsWith(matrix.command, ' soak')
         uses: actions/upload-artifact@v6
         with:
           name: soak

@@ -24,8 +24,8 @@ const WARM: u64 = 30;
 /// Attempts to make a crash coincide with a move. At a failpoint just at a move's start or after its end, a poll shows
 /// a move in only about two attempts of five.
 const TRIES: u32 = 25;
-/// How many different hits of a failpoint the attempts cycle through. Further ones would take too long to reach, or
-/// all be the first.
+/// The attempts vary the hits that a failpoint skips, in a cycle of this length. A longer one would take too long to
+/// reach its hits, or halve every count to zero. Small counts reach zero within this one.
 const HITS: u32 = 5;
 /// Timeout for the warm-up writes.
 const SLOW: Duration = Duration::from_secs(30);

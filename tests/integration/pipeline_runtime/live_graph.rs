@@ -45,7 +45,7 @@ fn agrees(found: &Neighbours, (first, second): (u64, u64)) -> bool {
     (found.first, found.is_exact) == (first, second <= BOUND) && found.second.abs_diff(second) <= error
 }
 
-/// Repeats an attempt that met backpressure, at most `retries` times and only while the stages receive events.
+/// Repeats an attempt that met backpressure, at most `retries` times. Between two failures the pipeline must progress.
 async fn despite_backlog(pipeline: &RunningPipeline, retries: u32, mut attempt: impl AsyncFnMut() -> Result<()>) {
     let (mut before, mut failures) = (None, 0);
     while let Err(error) = attempt().await {

@@ -92,7 +92,7 @@ note_skips() {
 # arrive is marked with the wait, which points to the slow tests: stable Rust does not time single tests.
 # Fails if no test ran, which means that a filter is out of date.
 time_executables() {
-  local line executable='' started=0 previous=$SECONDS results=0 quoted=0
+  local line executable='' section='' started=0 previous=$SECONDS results=0 quoted=0
   local running='^ +(Running|Doc-tests) (.*)$' result='^test (.*) \.\.\. (ok|FAILED)$'
   local slow='^test (.*) has been running for over'
   local -A unfinished=()
@@ -108,7 +108,9 @@ time_executables() {
       if [[ ${BASH_REMATCH[2]} == FAILED ]]; then printf '%s\n' "${BASH_REMATCH[1]}" >>"$failed_tests"; fi
       if ((SECONDS - previous >= 5)); then line+=" (+$((SECONDS - previous)) s)"; fi
       previous=$SECONDS results=$((results + 1))
-    elif [[ $line == '---- '*' stdout ----' ]]; then
+    elif [[ $line == successes: || $line == failures: ]]; then
+      section=$line
+    elif [[ $section == failures: && $line == '---- '*' stdout ----' ]]; then
       quoted=12
     fi
     # The summary repeats the start of each failure's output, because a long log may be cut.

@@ -34,6 +34,14 @@ struct Server {
 }
 
 impl Server {
+    fn start(name: &'static str) -> Option<Self> {
+        keystead_testkit::require_server(&format!("KEYSTEAD_TEST_{}", name.to_uppercase()))?;
+        let server =
+            Self { name, dir: tempfile::tempdir().unwrap(), port: keystead_testkit::free_ports(1).unwrap()[0] };
+        stdout(server.control("start"));
+        Some(server)
+    }
+
     fn control(&self, action: &str) -> Output {
         let base = self.port - if self.name == "mariadb" { 6 } else { 7 };
         let mut servers = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/servers"));
@@ -87,6 +95,10 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.control("stop");
+        if std::thread::panicking() {
+            let log = std::fs::read(self.dir.path().join(self.name).join("log")).unwrap_or_default();
+            eprintln!("the server's log:\n{}", String::from_utf8_lossy(&log));
+        }
     }
 }
 
@@ -98,13 +110,10 @@ fn start(peers: &mut [Peer]) {
 }
 
 fn follow_sysbench(name: &'static str) {
-    if keystead_testkit::require_server(&format!("KEYSTEAD_TEST_{}", name.to_uppercase())).is_none()
-        || !keystead_testkit::require("sysbench", Command::new("sysbench").arg("--version").output().is_ok())
-    {
+    let Some(server) = Server::start(name) else { return };
+    if !keystead_testkit::require("sysbench", Command::new("sysbench").arg("--version").output().is_ok()) {
         return;
     }
-    let server = Server { name, dir: tempfile::tempdir().unwrap(), port: keystead_testkit::free_ports(1).unwrap()[0] };
-    stdout(server.control("start"));
     server.run(&format!(
         "CREATE DATABASE sbtest; CREATE TABLE sbtest.totals ({TOTALS}); SET GLOBAL max_binlog_size = 262144"
     ));
@@ -153,6 +162,17 @@ fn follow_sysbench(name: &'static str) {
     assert!(
         peers.iter().map(Peer::words).all(|words| !words.contains(PASSWORD) && !words.contains("change capture reads"))
     );
+}
+
+/// The tests' servers start at different times, and MariaDB can crash when it loses a temporary table.
+#[test]
+fn a_starting_server_leaves_the_temporary_tables_of_others_alone() {
+    let table = tempfile::Builder::new().prefix("#sql-temptable-").suffix(".MAI").tempfile().unwrap();
+    for name in ["mariadb", "mysql"] {
+        if Server::start(name).is_some() {
+            assert!(table.path().exists(), "{name} deleted it");
+        }
+    }
 }
 
 #[test]

@@ -94,12 +94,14 @@ note_skips() {
 time_executables() {
   local line executable='' section='' started=0 previous=$SECONDS results=0 quoted=0
   local running='^ +(Running|Doc-tests) (.*)$' result='^test (.*) \.\.\. (ok|FAILED)$'
-  local slow='^test (.*) has been running for over'
+  local slow='^test (.*) has been running for over' begun='^test (.*) \.\.\. ' current=''
   local -A unfinished=()
   while IFS= read -r line || [[ -n $line ]]; do
+    # With one thread, a test's name is printed at its start, and other output can come between it and the result.
+    if [[ -n $current && ($line == ok || $line == FAILED) ]]; then line="test $current ... $line"; fi
     if [[ $line =~ $running ]]; then
       if [[ -n $executable ]]; then record $((SECONDS - started)) "    $executable"; fi
-      executable=${BASH_REMATCH[2]} started=$SECONDS previous=$SECONDS
+      executable=${BASH_REMATCH[2]} started=$SECONDS previous=$SECONDS current=''
       if [[ ${BASH_REMATCH[1]} == Doc-tests ]]; then executable="doctests $executable"; fi
     elif [[ $line =~ $slow ]]; then
       unfinished[${BASH_REMATCH[1]}]=1
@@ -107,7 +109,9 @@ time_executables() {
       unset 'unfinished[${BASH_REMATCH[1]}]'
       if [[ ${BASH_REMATCH[2]} == FAILED ]]; then printf '%s\n' "${BASH_REMATCH[1]}" >>"$failed_tests"; fi
       if ((SECONDS - previous >= 5)); then line+=" (+$((SECONDS - previous)) s)"; fi
-      previous=$SECONDS results=$((results + 1))
+      previous=$SECONDS results=$((results + 1)) current=''
+    elif [[ $line != *' ... ignored'* && $line =~ $begun ]]; then
+      current=${BASH_REMATCH[1]} unfinished[$current]=1
     elif [[ $line == successes: || $line == failures: ]]; then
       section=$line
     elif [[ $section == failures: && $line == '---- '*' stdout ----' ]]; then

@@ -110,10 +110,10 @@ fn start(peers: &mut [Peer]) {
 }
 
 fn follow_sysbench(name: &'static str) {
-    let Some(server) = Server::start(name) else { return };
     if !keystead_testkit::require("sysbench", Command::new("sysbench").arg("--version").output().is_ok()) {
         return;
     }
+    let Some(server) = Server::start(name) else { return };
     server.run(&format!(
         "CREATE DATABASE sbtest; CREATE TABLE sbtest.totals ({TOTALS}); SET GLOBAL max_binlog_size = 262144"
     ));

@@ -14,7 +14,7 @@ pub(crate) fn allowance(limit: u64, pipelines: usize, is_short: bool) -> usize {
 }
 
 pub(super) struct Account {
-    pub memory: Arc<Memory>,
+    memory: Arc<Memory>,
     bytes: usize,
     /// The caches of the pipeline on this peer, and this instance's part of them.
     all_cached: Arc<AtomicUsize>,

@@ -10,6 +10,7 @@ use crate::errors::cut;
 use crate::exchange::{Chunk, Inbox, Message, Outgoing, Received};
 use crate::host::ShardHost;
 use crate::layout::slots_of;
+use crate::lock;
 use crate::pool::Heartbeat;
 use crate::split::SplitRow;
 use crate::stored::OutboxRow;
@@ -21,7 +22,7 @@ use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Shards, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Delivered outbox rows are deleted by the next step, or by a commit of their own after this time.
@@ -70,7 +71,7 @@ pub(super) struct Stepper<'a> {
     next_step: Instant,
     /// Rotates, so that every stage comes first in some step.
     first: usize,
-    account: Account,
+    account: Arc<Mutex<Account>>,
 }
 
 impl<'a> Stepper<'a> {
@@ -86,7 +87,8 @@ impl<'a> Stepper<'a> {
         }
         let now = Instant::now();
         let schedules = stages.iter().map(|_| Schedule::new(Some(now))).collect();
-        let account = Account::new(host.rows.memory().clone(), instance.pipeline.cached_bytes.clone());
+        let account =
+            Arc::new(Mutex::new(Account::new(host.rows.memory().clone(), instance.pipeline.cached_bytes.clone())));
         let pace = Pace::new(layout.least_interval()..=layout.commit_interval(), endpoint.port.requests(), now);
         Ok(Stepper { instance, host, stages, schedules, trims: None, pace, next_step: now, first: 0, account })
     }
@@ -182,7 +184,7 @@ impl<'a> Stepper<'a> {
         }
         if has_input || is_due {
             let admits = stage.reader.as_ref().map_or(stage.admits_events(watermark), MapReader::is_scanning);
-            let is_exhausted = !is_due && self.account.memory.is_exhausted() && admits;
+            let is_exhausted = !is_due && self.host.rows.memory().is_exhausted() && admits;
             let is_held = stage.is_source() && self.instance.gate.is_held();
             // Its receivers may be parts that wait for it to get through its forwarded input.
             let is_window_full = usage >= 1.0 && !self.instance.endpoint.is_unbounded(stage.node);
@@ -296,7 +298,8 @@ impl<'a> Stepper<'a> {
         let ready: Vec<_> =
             ready.into_iter().map(|at| (at, instance.pipeline.hub.watermark(self.stages[at].node))).collect();
         let (mut stages, host) = (std::mem::take(&mut self.stages), self.host.clone());
-        let (endpoint, is_exhausted) = (instance.endpoint.clone(), self.account.memory.is_exhausted());
+        let (endpoint, is_exhausted) = (instance.endpoint.clone(), self.host.rows.memory().is_exhausted());
+        let (account, shards, allowance) = (self.account.clone(), layout.shards, instance.pipeline.env.allowance());
         let job = move |heartbeat: &Heartbeat| {
             let (mut commit, mut results) = (Commit::default(), Vec::new());
             for (at, watermark) in ready {
@@ -320,6 +323,8 @@ impl<'a> Stepper<'a> {
                 };
                 results.push((at, result));
             }
+            // Before the commit, since every shard of every pipeline may wait for one at the same time.
+            limit_caches(&mut stages, &mut lock(&account), shards, allowance);
             (stages, commit, results)
         };
         let (stages, mut commit, results) = instance.pipeline.pool.compute(job).await?;
@@ -359,7 +364,7 @@ impl<'a> Stepper<'a> {
         let is_backed_up = instance.endpoint.shared().senders.values().any(|(outgoing, _)| outgoing.is_backed_up());
         self.next_step =
             began + if is_backed_up { layout.commit_interval() } else { self.pace.gap_after(began.elapsed()) };
-        Ok(self.limit_caches().await?)
+        Ok(())
     }
 
     /// Releases the output of a committed step.
@@ -392,24 +397,16 @@ impl<'a> Stepper<'a> {
         instance.pipeline.hub.send(messages);
         effects.replies.into_iter().for_each(|(request, next)| drop(request.reply.send(Ok(next))));
     }
+}
 
-    async fn limit_caches(&mut self) -> Result<()> {
-        let cached = |stages: &[RunningStage]| stages.iter().map(|stage| stage.stage.cached_bytes()).sum::<usize>();
-        let (shards, allowance) = (self.instance.layout().shards, self.instance.pipeline.env.allowance());
-        while !self.account.admit_caches(cached(&self.stages), shards, allowance) {
-            // Freeing a large cache takes too long for the thread that serves requests.
-            let mut stages = std::mem::take(&mut self.stages);
-            let job = move |_: &Heartbeat| {
-                if let Some(largest) = stages.iter_mut().max_by_key(|stage| stage.stage.cached_bytes()) {
-                    largest.stage.drop_caches();
-                }
-                stages
-            };
-            self.stages = self.instance.pipeline.pool.compute(job).await?;
+/// Drops the largest caches until the rest fit, and reports what is left. Too slow for a thread that serves requests.
+fn limit_caches(stages: &mut [RunningStage], account: &mut Account, shards: u32, allowance: Option<usize>) {
+    while !account.admit_caches(stages.iter().map(|stage| stage.stage.cached_bytes()).sum(), shards, allowance) {
+        if let Some(largest) = stages.iter_mut().max_by_key(|stage| stage.stage.cached_bytes()) {
+            largest.stage.drop_caches();
         }
-        self.account.report(self.stages.iter().map(|stage| stage.stage.timer_bytes()).sum());
-        Ok(())
     }
+    account.report(stages.iter().map(|stage| stage.stage.timer_bytes()).sum());
 }
 
 /// Restores a node's stage in this shard, if it has one, and registers its channels.

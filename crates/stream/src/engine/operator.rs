@@ -12,8 +12,8 @@ use std::time::Duration;
 /// The code of a stage in one partition.
 ///
 /// It runs in steps: any number of records and timers, then [`Operator::flush`], then one atomic commit. An operator
-/// may be dropped and created again between any two steps, so everything it must remember goes into its state. After
-/// an error or panic it is dropped, and nothing that it did in the step takes effect. It must never block.
+/// may be dropped after any flush, and created again for the next step, so everything it must remember goes into its
+/// state. After an error or panic it is dropped, and nothing that it did in the step takes effect. It must never block.
 pub trait Operator: Send {
     /// Processes a record from the stage's `input`th incoming edge.
     fn on_record(&mut self, input: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()>;

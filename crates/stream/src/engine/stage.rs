@@ -180,7 +180,7 @@ impl Stage {
         self.drop_caches();
     }
 
-    /// Between steps: drops the operator with its caches.
+    /// After [`Stage::keep`], until the next step: drops the operator with its caches.
     pub fn drop_caches(&mut self) {
         (self.operator, self.was_dropped) = (None, self.has_stepped);
     }

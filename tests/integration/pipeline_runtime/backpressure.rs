@@ -3,11 +3,13 @@
 use crate::common::{TIMEOUT, until};
 use crate::pipeline_runtime::peers::{PARTITIONS, Peers, report_until, stage};
 use keystead::clock::timeout;
-use keystead::node::GridService;
+use keystead::node::{GridService, Node};
 use keystead::stream::engine::rows::id_of;
+use keystead::stream::engine::{Context, Operator, Record, StateId, StateSpec, StateView};
 use keystead::stream::*;
 use keystead::types::PartitionId;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 const EVENT_BYTES: u64 = 16 << 10;
 
@@ -72,4 +74,60 @@ async fn state_that_is_larger_than_the_memory_limit_goes_to_disk_and_comes_back(
     let metrics = peers.grid(0).node().metrics();
     let used = metrics.lines().find_map(|line| line.strip_prefix("keystead_memory_used_bytes ")).expect("the metric");
     assert!(used.parse::<u64>().expect("a number") <= LIMIT, "{used}");
+}
+
+/// Otherwise every shard of every pipeline could hold one while the log is slow.
+#[tokio::test]
+async fn a_cache_that_is_too_large_is_dropped_before_its_step_is_committed() {
+    const STATE: &[u8] = b"the state of the only event";
+    static NODE: OnceLock<Weak<Node>> = OnceLock::new();
+    static COMMITTED_AT_DROPS: Mutex<Vec<bool>> = Mutex::new(Vec::new());
+
+    fn is_committed() -> bool {
+        let node = NODE.get().and_then(Weak::upgrade).expect("the peer");
+        let rows = |partition| node.replica_rows(PartitionId(partition).group()).expect("a replica").2;
+        (0..PARTITIONS).flat_map(rows).any(|(_, value)| value == STATE)
+    }
+
+    struct Hoards(usize);
+
+    impl Operator for Hoards {
+        fn on_record(&mut self, _: usize, record: &Record<'_>, cx: &mut Context<'_>) -> Result<()> {
+            self.0 = 1 << 30;
+            cx.store(&cx.row(StateId(0), record.scope, &[]), Some(STATE))
+        }
+
+        fn flush(&mut self, _: &mut Context<'_>) -> Result<()> {
+            Ok(())
+        }
+
+        fn cached_bytes(&self) -> usize {
+            self.0
+        }
+    }
+
+    impl Drop for Hoards {
+        fn drop(&mut self) {
+            if self.0 > 0 {
+                COMMITTED_AT_DROPS.lock().expect("a list").push(is_committed());
+            }
+        }
+    }
+
+    let hoarding = |p: &Pipeline, (): ()| {
+        let state = StateSpec { name: "state".to_owned(), kind: "bytes".to_owned(), key: Some(KeyFormat::U64) };
+        let view: StateView = Arc::new(|_, _| Ok(None));
+        let spec = StageSpec::<u64> {
+            label: "hoards".to_owned(),
+            states: vec![(state, view)],
+            create: Arc::new(|_| Box::new(Hoards(0))),
+        };
+        p.source("one", Generator::new(Some(1), |number| number)).key_by(|number| *number).transform("hoards", spec);
+    };
+    let peers = Peers::start(1, |builder| builder.pipeline("hoarding", hoarding)).await;
+    NODE.get_or_init(|| Arc::downgrade(peers.grid(0).node()));
+    let running = peers.grid(0).launch("hoarding", &()).await.expect("launches");
+    timeout(TIMEOUT, running.wait()).await.expect("ends").expect("finishes");
+    assert_eq!(*COMMITTED_AT_DROPS.lock().expect("a list"), [false]);
+    assert!(is_committed());
 }

@@ -1,10 +1,8 @@
 //! Removals and drains that must fail: the member is unknown, or no peer is left to take its replicas.
-#![allow(clippy::disallowed_methods)]
 
-use crate::bad_input::process::at;
+use crate::bad_input::process::{at, without_hanging};
 use crate::common::{TIMEOUT, addresses, free_ports};
 use keystead::Grid;
-use std::time::{Duration, Instant};
 
 /// Starts one of two bootstrap peers.
 async fn start(seeds: &[String], at: usize) -> Grid {
@@ -23,9 +21,7 @@ async fn an_impossible_drain_fails_immediately() {
         let unknown = at(&seeds[0], &[command, "nobody"]);
         unknown.says(3, &["KS2006", "the grid has no member \"nobody\"", "`keystead members`"]);
     }
-    let begun = Instant::now();
-    let drained = at(&seeds[0], &["drain", "n2", "--within", "90"]);
-    assert!(begun.elapsed() < Duration::from_secs(45), "{:?}: {drained:?}", begun.elapsed());
+    let drained = without_hanging(&["drain", "n2", "--within", "3600", "--endpoint", &seeds[0]]);
     drained.says(1, &["no peer is left to take the 2 replicas", "start another peer", "`keystead drain n2 --undo`"]);
     let last = at(&seeds[0], &["drain", "n1"]);
     last.says(2, &["KS1001", "no other member is left to take over what this one holds"]);

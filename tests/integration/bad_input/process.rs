@@ -4,7 +4,7 @@
 use crate::common::TIMEOUT;
 use keystead_testkit::{PeerProcess, StartOptions};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 /// The exit status and output of a process.
@@ -27,13 +27,33 @@ impl Said {
     }
 }
 
-/// Runs `keystead` with these arguments to completion.
-pub fn keystead<S: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = S>) -> Said {
+impl From<Output> for Said {
+    fn from(output: Output) -> Self {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Said { status: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
+    }
+}
+
+fn command<S: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = S>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_keystead"));
     command.args(arguments).stdin(Stdio::null()).env_remove("KEYSTEAD_ENDPOINT");
-    let output = command.output().expect("keystead runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Said { status: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
+    command
+}
+
+/// Runs `keystead` with these arguments to completion.
+pub fn keystead<S: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = S>) -> Said {
+    command(arguments).output().expect("keystead runs").into()
+}
+
+/// As [`keystead`], for a command that prints little and must not hang. One that is killed for it has no status.
+pub fn without_hanging(arguments: &[&str]) -> Said {
+    let mut child = command(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("keystead runs");
+    let until = Instant::now() + TIMEOUT;
+    while child.try_wait().expect("a status").is_none() && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(30));
+    }
+    child.kill().expect("it ends");
+    child.wait_with_output().expect("its output").into()
 }
 
 /// A peer process, killed on drop.

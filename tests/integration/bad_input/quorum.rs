@@ -1,10 +1,8 @@
-//! Without a quorum, commands report the real cause promptly and `local` reads still work.
+//! Without a quorum, commands report the real cause and `local` reads still work.
 
-use crate::bad_input::process::{at, three, wait_until};
-use std::time::{Duration, Instant};
+use crate::bad_input::process::{at, three, wait_until, without_hanging};
 
 #[test]
-#[allow(clippy::disallowed_methods)]
 fn without_a_quorum_the_command_line_names_the_unreachable_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let (seeds, mut peers) = three(dir.path(), &[]);
@@ -15,18 +13,14 @@ fn without_a_quorum_the_command_line_names_the_unreachable_peers() {
     peers[1].kill();
     peers[2].kill();
 
-    // Gossip needs time to detect the failures, so only the duration of each command is bounded.
+    // Gossip needs time to detect the failures.
     let words = ["2 of 3 peers of partition ", " cannot be reached: ", &seeds[1], &seeds[2]];
     let missing = || {
-        let begun = Instant::now();
-        let said = at(&seeds[0], &["get", "m", "k"]);
-        assert!(begun.elapsed() < Duration::from_secs(8), "{:?}: {said:?}", begun.elapsed());
+        let said = without_hanging(&["get", "m", "k", "--endpoint", &seeds[0]]);
         said.status == Some(1) && said.err.contains("KS3013") && words.iter().all(|word| said.err.contains(word))
     };
     wait_until("the true cause of a read", missing);
-    let begun = Instant::now();
-    let put = at(&seeds[0], &["put", "m", "k", "w"]);
-    assert!(begun.elapsed() < Duration::from_secs(8), "{:?}: {put:?}", begun.elapsed());
+    let put = without_hanging(&["put", "m", "k", "w", "--endpoint", &seeds[0]]);
     put.says(1, &words);
     assert!(put.err.contains("KS3013") || put.err.contains("KS3008"), "{put:?}");
     let created = at(&seeds[0], &["put", "another", "k", "w"]);

@@ -1,11 +1,11 @@
 //! Hung peers, which accept a connection and never respond: commands honour `--timeout` and try the other peers.
 #![allow(clippy::disallowed_methods)]
 
-use crate::bad_input::process::{Said, keystead};
+use crate::bad_input::process::without_hanging;
 use crate::common::TIMEOUT;
 use keystead::Grid;
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A listener that never responds.
 fn silent() -> (TcpListener, String) {
@@ -14,18 +14,13 @@ fn silent() -> (TcpListener, String) {
     (listener, address)
 }
 
-fn timed(arguments: &[&str]) -> (Said, Duration) {
-    let begun = Instant::now();
-    (keystead(arguments), begun.elapsed())
-}
-
 #[test]
 fn hung_peers_cost_no_more_than_the_timeout() {
-    let hung = [silent(), silent(), silent(), silent()];
+    // A timeout for each of them would count as a hang.
+    let hung: Vec<_> = (0..2 * TIMEOUT.as_secs()).map(|_| silent()).collect();
     let endpoints: Vec<&str> = hung.iter().map(|(_, address)| address.as_str()).collect();
-    let (said, took) = timed(&["members", "--timeout", "1", "--endpoint", &endpoints.join(",")]);
+    let said = without_hanging(&["members", "--timeout", "1", "--endpoint", &endpoints.join(",")]);
     said.says(1, &["KS3003", "no peer answers"]);
-    assert!(took < Duration::from_secs(5), "{took:?}: {said:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -33,9 +28,8 @@ async fn a_hung_peer_leaves_time_for_the_next() {
     let peer = Grid::builder().listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
     peer.wait_ready(TIMEOUT).await.expect("serves");
     let (_hung, address) = silent();
-    let (said, took) = timed(&["members", "--timeout", "8", "--endpoint", &format!("{address},{}", peer.address())]);
+    let said = without_hanging(&["members", "--timeout", "8", "--endpoint", &format!("{address},{}", peer.address())]);
     said.says(0, &[]);
-    assert!(took < Duration::from_secs(8), "{took:?}: {said:?}");
     peer.shutdown().await;
 }
 

@@ -139,11 +139,10 @@ async fn a_delay_delays_and_keeps_the_order_of_a_stream() {
     }
     assert!(begun.elapsed() >= delay, "{:?}", begun.elapsed());
     assert_eq!(two.hears(1, SOON).await.map(|heard| heard.0), Some(9));
-    // The other way takes no time: it is there before one delay has passed.
-    let begun = clock::Instant::now();
+    // The other way is not delayed, or this would never arrive.
+    two.proxy.links().set(A, B, Conditions { delay: 10 * SOON, ..Conditions::CLEAR });
     far.write_u8(1).await.expect("writes");
-    gets(&mut near).await;
-    assert!(begun.elapsed() < delay, "{:?}", begun.elapsed());
+    assert_eq!(gets(&mut near).await, 1);
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use super::*;
 use crate::operations::user_code::{SlotView, TaskCall, TaskOutcome};
 use crate::{Memory, ReplicaMachine};
 use bytes::Bytes;
-use keystead_base::clock::{SystemClock, SystemRandom, SystemThreads, timeout};
+use keystead_base::clock::{Inline, SystemClock, SystemRandom, SystemThreads, Threads, timeout};
 use keystead_base::types::{
     AckLevel, Condition, GroupId, HybridTime, KeyCodec, MapId, MapSpec, Op, ReadLevel, Reply, ReplyBody, Request,
     SessionId, SessionStamp, Value, ValueCodec,
@@ -122,12 +122,26 @@ impl Three {
     }
 
     async fn start_with(config: ExecutorConfig, maps: Arc<dyn MapDirectory>, tasks: Arc<dyn TaskRunner>) -> Self {
+        Self::start_on(Arc::new(SystemThreads), config, maps, tasks).await
+    }
+
+    /// For a paused clock, which would skip ahead while another thread writes the log.
+    async fn start_inline(config: ExecutorConfig, tasks: Arc<dyn TaskRunner>) -> Self {
+        Self::start_on(Arc::new(Inline), config, Arc::new(Nothing), tasks).await
+    }
+
+    async fn start_on(
+        threads: Arc<dyn Threads>,
+        config: ExecutorConfig,
+        maps: Arc<dyn MapDirectory>,
+        tasks: Arc<dyn TaskRunner>,
+    ) -> Self {
         let (wire, memory) = (Arc::<Wire>::default(), Memory::new(Some(16 << 20)));
         let (mut dirs, mut states) = (Vec::new(), Vec::new());
         let (mut first, slow) = (None, Arc::<misses::SlowDisk>::default());
         for id in 1..=3 {
             let dir = tempfile::tempdir().expect("a directory");
-            let threads = Arc::new(SystemThreads);
+            let threads = threads.clone();
             let (disk, path) = (Arc::new(StdDisk), dir.path());
             let (log, _) =
                 SharedLog::open(disk.clone(), threads.clone(), &path.join("log"), LogConfig::default()).expect("opens");
@@ -276,9 +290,9 @@ async fn an_in_flight_write_is_never_reported_as_not_executed() {
 }
 
 /// A leader whose lease has expired cannot write until a quorum has responded again.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_write_after_parking_is_not_refused_for_an_expired_lease() {
-    let three = Three::start(ExecutorConfig::default()).await;
+    let three = Three::start_inline(ExecutorConfig::default(), Arc::new(Nothing)).await;
     answer(three.ask(put(1), later()).expect("taken")).await.expect("written");
     let refused = three.stats.fenced.load(Ordering::Relaxed);
     for node in [2, 3, 1] {
@@ -369,9 +383,9 @@ async fn the_mailbox_bounds_what_waits_for_the_log() {
     assert_eq!(error.code, Code::Overloaded);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_expired_stream_read_does_not_wait_for_a_quorum() {
-    let three = Three::start(ExecutorConfig::default()).await;
+    let three = Three::start_inline(ExecutorConfig::default(), Arc::new(Nothing)).await;
     three.cut(1, true);
     clock::sleep(three.group(1).lease()).await;
     let (sender, mut answers) = mpsc::unbounded_channel();

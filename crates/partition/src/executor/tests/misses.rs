@@ -1,7 +1,7 @@
 //! What a read of the disk holds up.
 
 use super::*;
-use keystead_base::clock::{ThreadKind, Threads};
+use keystead_base::clock::ThreadKind;
 
 type Work = Box<dyn FnOnce() + Send>;
 

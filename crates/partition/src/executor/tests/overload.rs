@@ -34,10 +34,10 @@ async fn ask(three: &Three, within: Duration) -> Result<oneshot::Receiver<Result
     three.executor.enqueue_in_turn(job).await.map(|()| reply)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_standing_queue_refuses_only_what_would_be_late() {
     let config = ExecutorConfig { max_turn: 1, ..ExecutorConfig::default() };
-    let three = Three::start_with(config, Arc::new(Nothing), Arc::new(Plodding)).await;
+    let three = Three::start_inline(config, Arc::new(Plodding)).await;
     let (hour, second) = (Duration::from_secs(3_600), Duration::from_secs(1));
     let mut replies = VecDeque::new();
     for _ in 0..1_000 {
@@ -51,18 +51,18 @@ async fn a_standing_queue_refuses_only_what_would_be_late() {
     ask(&three, hour * 24).await.expect("it has time to wait");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_command_waits_for_room_in_the_mailbox() {
     let config = ExecutorConfig { mailbox: 1, max_turn: 1, ..ExecutorConfig::default() };
-    let three = Three::start_with(config, Arc::new(Nothing), Arc::new(Plodding)).await;
+    let three = Three::start_inline(config, Arc::new(Plodding)).await;
     for reply in futures::future::join_all((0..6).map(|_| ask(&three, TIMEOUT))).await {
         assert_eq!(answer(reply.unwrap()).await.unwrap_err().code, Code::TaskFailed);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_turn_of_slow_tasks_answers_the_first_before_it_runs_the_last() {
-    let three = Three::start_with(ExecutorConfig::default(), Arc::new(Nothing), Arc::new(Plodding)).await;
+    let three = Three::start_inline(ExecutorConfig::default(), Arc::new(Plodding)).await;
     let mut replies = Vec::new();
     for number in 1..=4 {
         // The put ends a group of tasks.

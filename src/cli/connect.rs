@@ -79,3 +79,38 @@ fn endpoints(connection: &Connection) -> Result<Vec<String>> {
     }
     Ok(endpoints)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::Instant;
+    use keystead_api::testing::{FakePeer, World};
+    use std::net::TcpListener;
+
+    async fn connect(endpoint: Vec<String>, timeout: u64) -> Result<Client> {
+        SecurityArgs::default().connect(&Connection { endpoint, timeout, json: false }).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hung_peers_take_the_timeout_together_and_five_seconds_at_most() {
+        let hung = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        for (timeout, simulated) in [(1, 1), (30, 5)] {
+            let endpoints = hung.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
+            let began = Instant::now();
+            let code = connect(endpoints, timeout).await.err().map(|error| error.code);
+            assert_eq!((code, began.elapsed().as_secs()), (Some(Code::PeerUnreachable), simulated));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_is_retried_until_the_timeout() {
+        let (address, stop) = FakePeer::new(&World::new()).serve().await;
+        let client = connect(vec![address], 30).await.unwrap();
+        stop.cancel();
+        crate::clock::timeout(Duration::from_secs(60), async { while client.time().await.is_ok() {} }).await.unwrap();
+        tokio::time::pause();
+        let began = Instant::now();
+        assert!(client.get("m", "k").await.is_err());
+        assert_eq!(began.elapsed().as_secs(), 30, "on the paused clock");
+    }
+}

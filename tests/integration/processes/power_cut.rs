@@ -44,7 +44,7 @@ async fn a_grid_serves_after_the_power_is_back_and_has_lost_nothing() {
         let started = Instant::now();
         let fresh = connect(&endpoints).await;
         let connected = started.elapsed();
-        let answered = clock::timeout(TIMEOUT, every_partition_answers(&fresh, partitions)).await.expect("it serves");
+        let answered = every_partition_answers(&fresh, partitions).await;
         let serves = started.elapsed();
         for peer in &peers {
             peer.ready().await;

@@ -125,7 +125,8 @@ impl Three {
         Self::start_on(Arc::new(SystemThreads), config, maps, tasks).await
     }
 
-    /// For a paused clock, which would skip ahead while another thread writes the log.
+    /// For a paused clock, which would skip ahead while another thread writes the log. Cold reads and checkpoints
+    /// still use threads.
     async fn start_inline(config: ExecutorConfig, tasks: Arc<dyn TaskRunner>) -> Self {
         Self::start_on(Arc::new(Inline), config, Arc::new(Nothing), tasks).await
     }

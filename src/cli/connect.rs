@@ -107,8 +107,9 @@ mod tests {
         let (address, stop) = FakePeer::new(&World::new()).serve().await;
         let client = connect(vec![address], 30).await.unwrap();
         stop.cancel();
-        crate::clock::timeout(Duration::from_secs(60), async { while client.time().await.is_ok() {} }).await.unwrap();
         tokio::time::pause();
+        // The paused clock advances only once the peer's tasks have ended.
+        crate::clock::sleep(Duration::from_secs(1)).await;
         let began = Instant::now();
         assert!(client.get("m", "k").await.is_err());
         assert_eq!(began.elapsed().as_secs(), 30, "on the paused clock");

@@ -74,7 +74,7 @@ set_variable() {
 }
 
 # require NAME...: declares prerequisites present, so that a test which misses one fails instead of being skipped. The
-# names are in crates/testkit/src/require.rs.
+# names are in crates/testing/testkit/src/require.rs.
 require() {
   set_variable KEYSTEAD_TEST_REQUIRE "${KEYSTEAD_TEST_REQUIRE-} $*"
 }

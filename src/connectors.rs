@@ -3,12 +3,12 @@
 
 #[cfg(feature = "cdc")]
 pub use keystead_cdc as cdc;
+#[cfg(feature = "schemas")]
+pub use keystead_formats as schemas;
 #[cfg(feature = "http")]
 pub use keystead_http as http;
 #[cfg(feature = "iceberg")]
 pub use keystead_iceberg as iceberg;
 #[cfg(feature = "mysql")]
 pub use keystead_mysql as mysql;
-#[cfg(feature = "schemas")]
-pub use keystead_schemas as schemas;
 pub use keystead_secrets as secrets;

@@ -27,7 +27,7 @@ public final class Rolling {
 
     private Rolling() {}
 
-    /** SplitMix64, as in crates/runtime/src/builtin/bench.rs. */
+    /** SplitMix64, as in crates/stream/runtime/src/builtin/bench.rs. */
     private static long mix(long number) {
         long bits = number + 0x9E3779B97F4A7C15L;
         bits = (bits ^ bits >>> 30) * 0xBF58476D1CE4E5B9L;

@@ -4,7 +4,7 @@
 
   <groupId>io.keystead</groupId>
   <artifactId>keystead-client</artifactId>
-  <version>0.1.2</version>
+  <version>0.2.0</version>
   <name>Keystead for Java</name>
   <description>A client for the Keystead data grid and stream processor</description>
   <licenses>

@@ -1,4 +1,4 @@
-# From the root of the repository: docker build -f deploy/docker/Dockerfile -t keystead:0.1.2 .
+# From the root of the repository: docker build -f deploy/docker/Dockerfile -t keystead:0.2.0 .
 FROM rust:1.100-bookworm AS build
 # For example "kinesis,fjall".
 ARG FEATURES=""

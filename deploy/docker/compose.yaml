@@ -2,7 +2,7 @@
 name: keystead
 
 x-container: &container
-  image: keystead:0.1.2
+  image: keystead:0.2.0
   pull_policy: never
   read_only: true
   tmpfs: [/tmp]

@@ -9,7 +9,7 @@ const HEAD: &str = "\
 # Error codes
 
 Every Keystead error has a stable code and states what happened, where, and how to fix it.
-This page is generated from the table in `crates/base/src/error.rs`, and a test keeps it current.
+This page is generated from the table in `crates/core/base/src/error.rs`, and a test keeps it current.
 
 The class determines the gRPC status and the exit status of the command line. The retry column says
 whether a client may resend the request: `never`, to the `same peer` after a backoff, or to some

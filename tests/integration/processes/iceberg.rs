@@ -26,7 +26,7 @@ fn stdout(output: Output) -> String {
 }
 
 fn python(database: &str, table: &str, code: &str) -> String {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/iceberg/tests/lake.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/connectors/iceberg/tests/lake.py");
     let mut python = Command::new(std::env::var("KEYSTEAD_TEST_ICEBERG_PYTHON").unwrap());
     stdout(python.args([script, &format!("{database}.{table}"), code]).output().unwrap())
 }

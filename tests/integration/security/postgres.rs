@@ -209,7 +209,7 @@ const WALK: &[(&str, &str)] = &[
 /// The variants of an enum of the parser. Its enums are not exhaustive for other crates, so they are read as text.
 fn variants(name: &str) -> Vec<&'static str> {
     let (_, rest) =
-        include_str!("../../../crates/sql/src/syntax/mod.rs").split_once(&format!("enum {name} {{")).unwrap();
+        include_str!("../../../crates/sql/engine/src/syntax/mod.rs").split_once(&format!("enum {name} {{")).unwrap();
     let lines = rest.lines().take_while(|line| *line != "}").filter_map(|line| line.strip_prefix("    "));
     lines.filter_map(|line| line.split(|c: char| !c.is_alphabetic()).next()).filter(|word| !word.is_empty()).collect()
 }

@@ -1,6 +1,6 @@
 //! JSON logs, traces and metrics by OTLP, and the metric names in `deploy/monitoring`.
 
-#[path = "../../../crates/telemetry/tests/collector/mod.rs"]
+#[path = "../../../crates/core/telemetry/tests/collector/mod.rs"]
 mod collector;
 
 use collector::{Collector, Received, attribute};

@@ -6,7 +6,7 @@ use keystead::storage::disk::{Disk, OpenMode};
 use std::io;
 use std::path::Path;
 
-// The format of segments, as `crates/storage/src/log/format.rs` describes it.
+// The format of segments, as `crates/grid/storage/src/log/format.rs` describes it.
 const SEGMENT_HEADER: usize = 32;
 const BATCH_HEADER: usize = 52;
 const BATCH_MAGIC: &[u8] = b"KSB\x01";

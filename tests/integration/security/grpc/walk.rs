@@ -176,7 +176,9 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         "Access/ListTokens" => {
             vec![(Serves::AllUsers, Vec::new()), (ADMIN, message!(ListTokensRequest { user: "root".to_owned() }))]
         }
-        _ => panic!("{method} has no expectation: give it a rule in crates/api/src/access/rules.rs, and add it here"),
+        _ => panic!(
+            "{method} has no expectation: give it a rule in crates/protocols/api/src/access/rules.rs, and add it here"
+        ),
     }
 }
 

@@ -1,0 +1,284 @@
+//! Runs a session's statements, and decides whether a query is a pipeline or a batch query.
+
+use super::guard::Permitted;
+use super::jobs::{SAVEPOINT_COLUMN, plain, result_of};
+use super::objects::Objects;
+use super::restore::{CORRECTIONS, Savepoint};
+use super::state::State;
+use super::{Error, Outcome, Result, Rows, Shared};
+use crate::batch::{self, Batch};
+use crate::catalog::{Catalog, Entry};
+use crate::data::{Column, SqlType};
+use crate::plan::{Node, Op, Plan};
+use crate::planner::{self, Parameter, Settings};
+use crate::syntax::{Grid, GridStatement, Insert, Query, Statement};
+use crate::tables::{changelog, upgrades};
+use keystead_sql_tables::plan::Direct;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(crate) struct Session {
+    pub(crate) shared: Arc<Shared>,
+    pub(super) state: State,
+    /// Random.
+    pub(super) number: u32,
+    /// If the host has tables of the grid.
+    pub(super) direct: Option<Direct>,
+}
+
+/// Whether reading an object takes a pipeline.
+pub(crate) fn is_streamed(entry: &Entry) -> bool {
+    matches!(entry, Entry::Table(table) if table.table.connector() != batch::MAP_CONNECTOR)
+}
+
+/// Whether a query reads, through views, a table that is not stored in the grid, or a process function, and
+/// has no part that only a batch query can have.
+pub(super) fn is_streaming(query: &Query, catalog: &Catalog) -> Result<bool> {
+    let streams = |name: &Vec<String>| catalog.resolve(name).is_some_and(is_streamed);
+    let reads = planner::reads(query, catalog)?;
+    Ok(!reads.has_stage && (reads.has_process || reads.tables.iter().any(streams)))
+}
+
+impl Session {
+    pub(super) fn new(shared: Arc<Shared>, state: State) -> Self {
+        let number = shared.host.random() as u32;
+        Session { number, direct: shared.direct(number), shared, state }
+    }
+
+    /// A session with the default settings.
+    pub(crate) fn open(shared: Arc<Shared>) -> Self {
+        Session::new(shared, State::default())
+    }
+
+    pub(crate) async fn execute(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
+        let mut outcome = self.dispatch(statement, parameters).await?;
+        outcome.warnings.extend(statement.queries().into_iter().flat_map(planner::window_warnings));
+        Ok(outcome)
+    }
+
+    pub(super) async fn dispatch(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
+        self.shared.host.check_session()?;
+        self.check_parameters(parameters)?;
+        match statement {
+            Statement::Query(query) => {
+                let objects = self.objects().await?;
+                if self.streams(query, &objects)? {
+                    let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
+                    let warnings = self.plan_warnings(&plan, &plan.nodes);
+                    return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
+                }
+                // `FOR UPDATE` takes no lock, but has the rows checked at the commit.
+                let checks = self.shared.host.transaction.iter().filter(|_| !query.tree().locks.is_empty());
+                checks.for_each(|transaction| transaction.make_strict());
+                let rows = self.batch(query, &objects, parameters).await?.run(query, parameters).await?;
+                Ok(Outcome {
+                    warnings: self.frozen_views(query, &objects).await?,
+                    ..Outcome::with_rows("SELECT", rows)
+                })
+            }
+            Statement::Insert(_) => Box::pin(self.insert(statement, parameters)).await,
+            Statement::Explain(explained) => {
+                let lines = self.explain(explained, parameters).await?;
+                Ok(Outcome::text("EXPLAIN", ["plan"], lines.into_iter().map(|line| [line])))
+            }
+            Statement::Create(create) => self.create(statement, create, None).await,
+            Statement::Drop { kind, name, if_exists, temporary } => {
+                self.drop_object(*kind, name, *if_exists, *temporary).await
+            }
+            Statement::Grid(GridStatement(grid)) => Box::pin(self.execute_on_grid(grid, parameters)).await,
+            Statement::Show(show) => self.show(show).await,
+            Statement::Describe(name) => self.describe(name).await,
+            Statement::Set(None) => Ok(Outcome::text(
+                "SET",
+                ["key", "value"],
+                self.state.list()?.into_iter().map(|(key, value)| [key, value]),
+            )),
+            Statement::Set(Some((key, value))) => self.state.set(key, value).map(|()| Outcome::done("SET")),
+            Statement::Reset(key) => {
+                self.state.reset(key.as_deref());
+                Ok(Outcome::done("RESET"))
+            }
+            Statement::StopJob { with_drain: true, .. } => Err(Error::invalid(
+                "WITH DRAIN is not supported",
+                "stop the job WITH SAVEPOINT, and continue from that",
+            )),
+            Statement::StopJob { job, with_savepoint: true, .. } => self.savepoint(job, None, true).await,
+            Statement::StopJob { job, .. } => self.stop(job).await,
+            Statement::CreateSavepoint { job, path } => self.savepoint(job, path.as_deref(), false).await,
+            Statement::Transaction(word) if matches!(word.as_str(), "DISCARD" | "DEALLOCATE") => {
+                Err(Error::invalid(format!("{word} is not supported"), "leave it out"))
+            }
+            Statement::Transaction(word) => {
+                Err(Error::invalid(format!("{word} is not supported here"), super::blocks::OUTSIDE_REMEDY))
+            }
+        }
+    }
+
+    async fn explain(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Vec<String>> {
+        let (objects, lines) = (self.objects().await?, |text: String| Vec::from_iter(text.lines().map(str::to_owned)));
+        if let Statement::Query(query) = statement
+            && !self.streams(query, &objects)?
+        {
+            return Ok(lines(self.batch(query, &objects, parameters).await?.explain(query, parameters)?));
+        } else if let Some(inserts) = self.batch_inserts(statement, &objects, parameters)? {
+            let mut all = Vec::new();
+            for Insert { table, query, .. } in inserts {
+                let plan = self.batch(query, &objects, parameters).await?.explain(query, parameters)?;
+                all.extend(lines(format!("Insert into {}\n{plan}", table.text)));
+            }
+            return Ok(all);
+        }
+        let objects = self.with_streams(statement, objects).await?;
+        let (plan, savepoint) = match statement {
+            Statement::Insert(_) => self.plan_inserts(statement, &objects, parameters).await?,
+            Statement::Create(create) => {
+                self.plan_view(statement, create, &objects).await?.map(|view| (view.plan, view.savepoint))?
+            }
+            _ => (self.plan(statement, &objects, parameters)?, None),
+        };
+        let state = savepoint.map(|savepoint| self.explain_restore(&savepoint, &plan)).transpose()?;
+        let warnings = if plan.is_downgraded { self.plan_warnings(&plan, &[]) } else { Vec::new() };
+        Ok([lines(planner::explain(&plan)), warnings, state.unwrap_or_default()].concat())
+    }
+
+    /// The result that a statement would have, without its rows and without running anything.
+    pub(crate) async fn shape(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Option<Rows>> {
+        Ok(match statement {
+            Statement::Query(query) => {
+                let objects = self.objects().await?;
+                Some(match self.streams(query, &objects)? {
+                    true => {
+                        result_of(&*self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?)?
+                    }
+                    false => {
+                        Rows::of(self.batch(query, &objects, parameters).await?.columns(query, parameters)?, Vec::new())
+                    }
+                })
+            }
+            Statement::Grid(GridStatement(grid)) => match &**grid {
+                Grid::Write(write) if write.returning.is_some() => self.shape_of_write(write, parameters).await?,
+                Grid::Subscribe(subscribe) => Some(self.shape_of_subscription(subscribe).await?),
+                shown if shown.only_shows() => self.execute(statement, parameters).await?.rows,
+                _ => None,
+            },
+            Statement::Explain(_) | Statement::Show(_) | Statement::Describe(_) | Statement::Set(None) => {
+                self.execute(statement, parameters).await?.rows
+            }
+            Statement::StopJob { with_savepoint: true, .. } | Statement::CreateSavepoint { .. } => {
+                Some(Rows::of(vec![Column::new(SAVEPOINT_COLUMN, SqlType::String)], Vec::new()))
+            }
+            _ => None,
+        })
+    }
+
+    /// The types of a query's parameters, by their index, as far as they can be inferred.
+    pub(crate) async fn parameter_types(&self, query: &Query) -> Result<BTreeMap<usize, SqlType>> {
+        let objects = self.objects().await?;
+        if query.parameters == 0 {
+            return Ok(BTreeMap::new());
+        }
+        let batch = Batch::prepare(&self.shared, query, &objects, planner::Tables::new()).await?;
+        Ok(batch.parameter_types(query).unwrap_or_default())
+    }
+
+    /// Plans a streaming statement, and checks the roles that its tables need.
+    pub(super) fn plan(&self, statement: &Statement, objects: &Objects, parameters: &[Parameter]) -> Result<Permitted> {
+        self.plan_beside(None, None, statement, objects, parameters, &|_, _| Ok(()))
+    }
+
+    /// As [`Session::plan`], for a job that may start from a savepoint, and whose name may be that of `launched`.
+    /// Repeating a launch is no error if it gives the same plan. `complete` is what the caller will do to the plan,
+    /// given whether that has the rules of 0.1.1.
+    pub(super) fn plan_beside(
+        &self,
+        launched: Option<&Plan>,
+        savepoint: Option<&Savepoint>,
+        statement: &Statement,
+        objects: &Objects,
+        parameters: &[Parameter],
+        complete: &dyn Fn(&mut Plan, bool) -> Result<()>,
+    ) -> Result<Permitted> {
+        let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &objects.functions);
+        settings.writers.seed = Some(host.random());
+        if host.has_older_peers() {
+            if settings.zone().is_some() {
+                let cause = "a peer still runs 0.1.1, whose only time zone is UTC";
+                return Err(Error::invalid(cause, "upgrade all peers, or RESET 'table.local-time-zone'"));
+            }
+            settings.suit_older_peers();
+        }
+        let saved = savepoint.and_then(|savepoint| Some((savepoint.job.as_ref()?, savepoint.options)));
+        if let Some(earlier) = saved.map(|((_, plan), _)| plan).or(launched) {
+            settings.follow(earlier);
+            settings.writers.follow(launched.unwrap_or(earlier));
+        }
+        let plan_with = |settings: &Settings| -> Result<Plan> {
+            let mut plan = planner::plan(statement, &objects.catalog, settings, functions, parameters)?;
+            if let Some(((metadata, saved), options)) = saved.filter(|_| launched.is_none()) {
+                settings.writers.match_state(&mut plan, (metadata, saved), options, functions)?;
+            }
+            Ok(plan)
+        };
+        let has_deadlines = |plan: &Plan| plan.nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
+        settings.follows_clock = matches!(statement, Statement::Create(_))
+            && !host.has_older_peers()
+            && saved.is_none_or(|((_, plan), _)| has_deadlines(plan));
+        let mut plan = plan_with(&settings);
+        // Some operators take no retractions. 0.1.1 accepts such views, and compares each row once.
+        if std::mem::take(&mut settings.follows_clock) {
+            plan = plan.or_else(|error| plan_with(&settings).map_err(|_| error));
+        }
+        let completed = |plan: &Plan, has_first_rules| {
+            let mut plan = plan.clone();
+            complete(&mut plan, has_first_rules).ok().map(|()| plan)
+        };
+        if let Some(savepoint) = savepoint.filter(|savepoint| savepoint.may_have_first_rules())
+            && !plan
+                .as_ref()
+                .ok()
+                .and_then(|plan| completed(plan, false))
+                .is_some_and(|plan| self.keeps_state(savepoint, &plan))
+        {
+            settings.has_first_rules = true;
+            let is_adopted = |first: &Plan| completed(first, true).is_some_and(|first| self.adopts(savepoint, &first));
+            plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
+        }
+        let plan = plan?;
+        let lacking = |plan: &Plan| host.has_older_peers().then(|| upgrades::lacking(&plan.nodes, functions)).flatten();
+        let is_older = settings.name.as_ref().is_some_and(|name| host.may_have_first_rules(&plain(name)));
+        let (missing, older) = (lacking(&plan), launched.filter(|job| is_older && job.nodes != plan.nodes));
+        // What 0.1.1 accepts must run beside its peers, and its launch can be repeated later.
+        settings.has_first_rules = true;
+        if (missing.is_some() || older.is_some())
+            && let Ok(first) = plan_with(&settings)
+            && lacking(&first).is_none()
+            && (missing.is_some() || older.is_some_and(|job| job.nodes == first.nodes))
+        {
+            let mut first = host.permit(first, |table| objects.is_stored(table))?;
+            first.is_downgraded = true;
+            return Ok(first);
+        } else if let Some(form) = missing {
+            return Err(super::objects::older_peers_lack(&form));
+        }
+        host.permit(plan, |table| objects.is_stored(table))
+    }
+
+    /// What a job does as 0.1.1 does, because a member has not been upgraded, and where its retractions may not match.
+    pub(super) fn plan_warnings(&self, plan: &Permitted, nodes: &[Node]) -> Vec<String> {
+        let shortcomings = upgrades::shortcomings(nodes).into_iter().filter(|_| self.shared.host.has_older_peers());
+        shortcomings
+            .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
+            .chain(plan.is_downgraded.then(|| {
+                format!(
+                    "this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it without state once all peers are upgraded"
+                )
+            }))
+            .chain(nodes.iter().filter_map(|node| changelog::warning(&node.op)))
+            .collect()
+    }
+
+    pub(crate) fn drop_temporary(&mut self) {
+        self.state.temporary.clear();
+        self.state.functions.clear();
+    }
+}

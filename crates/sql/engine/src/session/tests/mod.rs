@@ -1,0 +1,88 @@
+//! Jobs that are changed across a savepoint, in the engine's harness.
+
+mod changes;
+mod random;
+
+use super::views::write_to_map;
+use crate::catalog::Catalog;
+use crate::dataflow;
+use crate::functions::Functions;
+use crate::plan::{Op, Plan};
+use crate::planner::{self, Settings};
+use crate::syntax::{self, ObjectKind, Statement};
+use keystead_sql_streaming::evolution::{self, Options};
+use keystead_stream::Result;
+use keystead_stream::testing::{Harness, Setup};
+use serde_json::Value as Json;
+use std::sync::Arc;
+
+/// Plans the insert or the materialized view that ends a script.
+fn plan(script: &str, saved: Option<&Plan>) -> Plan {
+    let (mut catalog, functions, mut settings) = (Catalog::default(), Functions::default(), Settings::default());
+    let mut statements = syntax::parse(script).unwrap_or_else(|error| panic!("{script}: {error}"));
+    let last = statements.pop().unwrap();
+    for statement in statements {
+        if let Statement::Set(Some((key, value))) = &statement {
+            settings.set(key, value).unwrap();
+            continue;
+        }
+        let Statement::Create(create) = statement else { panic!("{script} does not start with definitions") };
+        let entry = planner::define(&create, &catalog, &functions).unwrap();
+        catalog.entries.insert(create.name.text, entry);
+    }
+    saved.into_iter().for_each(|saved| settings.follow(saved));
+    let planned = planner::plan(&last, &catalog, &settings, &functions, &[]);
+    let mut plan = planned.unwrap_or_else(|error| panic!("{}: {error}", script.lines().last().unwrap()));
+    if let Statement::Create(create) = &last {
+        assert_eq!(create.kind(), ObjectKind::MaterializedView);
+        write_to_map(&mut plan, &create.name.text, &planner::define(create, &catalog, &functions).unwrap()).unwrap();
+    }
+    plan
+}
+
+struct Job {
+    plan: Plan,
+    harness: Harness,
+}
+
+impl Job {
+    fn start(script: &str) -> Job {
+        let plan = plan(script, None);
+        Job {
+            harness: dataflow::testing::start(&plan, &Functions::default(), Setup::batched().partitions(2)).unwrap(),
+            plan,
+        }
+    }
+
+    /// Reads this many rows of each table.
+    fn read(&mut self, rows: u64) -> &mut Job {
+        for node in &self.plan.nodes {
+            if let Op::Scan(scan) = &node.op {
+                assert_eq!(self.harness.read(&format!("scan-{}", scan.table.name), rows).unwrap(), rows);
+            }
+        }
+        self
+    }
+
+    fn change(&mut self, script: &str, options: Options, may_drop: bool) -> Result<Job> {
+        let (old, plan) = (self.plan.clone(), plan(script, Some(&self.plan)));
+        let (mut dataflow, new) = (dataflow::build(&plan, &Functions::default())?, plan.clone());
+        dataflow.set_mapper(Arc::new(move |saved, may_drop| {
+            let (report, mapping) = evolution::compare((saved, &old), &new, options, &Functions::default())?;
+            report.check(may_drop).map(|()| mapping)
+        }));
+        Ok(Job { harness: self.harness.continue_with(dataflow, Setup::restoring().partitions(3), may_drop)?, plan })
+    }
+
+    /// The rows of a map after all input, in a fixed order and without their `NULL`s.
+    fn finish(&mut self, map: &str) -> Vec<Json> {
+        self.harness.run_to_end().unwrap();
+        let mut rows = Vec::from_iter(self.harness.map::<Vec<u8>, Json>(map).unwrap().into_values());
+        for row in &mut rows {
+            row.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+            row.sort_all_objects();
+        }
+        rows.sort_by_cached_key(Json::to_string);
+        rows
+    }
+}

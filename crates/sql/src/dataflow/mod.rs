@@ -1,8 +1,0 @@
-//! Builds the pipeline that runs a plan.
-
-#[cfg(test)]
-mod tests;
-
-#[cfg(test)]
-pub(crate) use keystead_sql_exec::dataflow::testing;
-pub use keystead_sql_exec::dataflow::{RESULT, build, decode_change};

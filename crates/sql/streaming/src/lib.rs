@@ -1,0 +1,21 @@
+//! The part of Keystead's SQL that runs for each row: operators, formats and connectors.
+//!
+//! It builds a dataflow from a stored [`plan::Plan`], and depends on neither DataFusion nor a SQL parser. That lets a
+//! build optimise it without optimising the planner. Programs use it through `keystead-sql`, which re-exports its API.
+
+pub mod batch;
+pub mod dataflow;
+#[doc(hidden)]
+pub mod evolution;
+#[doc(hidden)]
+pub mod operators;
+pub mod plan;
+#[doc(hidden)]
+pub mod results;
+pub mod tables;
+#[cfg(test)]
+mod window_cases;
+
+#[doc(hidden)]
+pub use keystead_sql_types::{aggregates, budget};
+pub use keystead_sql_types::{data, expr, functions};

@@ -8,7 +8,7 @@ use keystead_base::error::Code;
 use keystead_base::types::NodeId;
 use keystead_fuzz::Fuzz;
 use openraft::Membership;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn membership() -> Membership<u64, ReplicaNode> {
@@ -101,12 +101,7 @@ fn raft_append() {
 
 #[test]
 fn raft_append_answer() {
-    let seeds = [
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(vote()),
-    ];
+    let seeds = [AppendAnswer::Success, AppendAnswer::Conflict, AppendAnswer::HigherVote(vote())];
     let seeds = seeds.each_ref().map(encode_append_answer);
     Fuzz::new("raft_append_answer", seeds).run(|input| match decode_append_answer(bytes(input)) {
         Ok((answer, is_followed)) => {

@@ -8,7 +8,7 @@ use super::types::{Entry, EntryPayload, LeaderId, LogId, LogPayload, SnapshotMet
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::ReplicaId;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::vote::RaftLeaderId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -239,18 +239,49 @@ pub(super) fn vote_of_append(bytes: Bytes) -> Result<Vote> {
     Reader::request(bytes)?.1.vote()
 }
 
+/// A follower's response to an append. It leaves out the log ids that the leader knows from its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AppendAnswer {
+    /// The follower has all entries of the request.
+    Success,
+    /// The follower lacks the entry before them.
+    Conflict,
+    /// The follower has seen a later leader or candidate.
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendAnswer {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => AppendAnswer::Success,
+            Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendAnswer {
+    /// The result of a request that sent these entries after `previous`.
+    pub(super) fn into_result(self, previous: Option<LogId>, sent: &[Entry]) -> Result<AppendResult<TypeConfig>> {
+        match self {
+            AppendAnswer::Success => Ok(Ok(sent.last().map(|entry| entry.log_id).or(previous))),
+            AppendAnswer::Conflict => {
+                let log_id = previous.ok_or_else(|| damaged("a conflict before the first entry"))?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            AppendAnswer::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
+        }
+    }
+}
+
 /// Encodes an append response.
-pub(super) fn encode_append_answer(answer: &AppendEntriesResponse<TypeConfig>) -> Bytes {
+pub(super) fn encode_append_answer(answer: &AppendAnswer) -> Bytes {
     let mut to = BytesMut::with_capacity(32);
     to.put_u8(VERSION);
     match answer {
-        AppendEntriesResponse::Success => to.put_u8(0),
-        AppendEntriesResponse::PartialSuccess(log_id) => {
-            to.put_u8(1);
-            put_optional_log_id(&mut to, log_id.as_ref());
-        }
-        AppendEntriesResponse::Conflict => to.put_u8(2),
-        AppendEntriesResponse::HigherVote(vote) => {
+        AppendAnswer::Success => to.put_u8(0),
+        AppendAnswer::Conflict => to.put_u8(2),
+        AppendAnswer::HigherVote(vote) => {
             to.put_u8(3);
             put_vote(&mut to, vote);
         }
@@ -270,14 +301,13 @@ pub(super) fn followed_answer(answer: Bytes) -> Bytes {
 }
 
 /// Decodes an append response, and whether the replica's changes are being watched.
-pub(super) fn decode_append_answer(bytes: Bytes) -> Result<(AppendEntriesResponse<TypeConfig>, bool)> {
+pub(super) fn decode_append_answer(bytes: Bytes) -> Result<(AppendAnswer, bool)> {
     let mut reader = Reader::answer(bytes)?;
     let kind = reader.u8()?;
     let answer = match kind {
-        0 | TAKEN_AND_FOLLOWED => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(reader.optional_log_id()?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(reader.vote()?),
+        0 | TAKEN_AND_FOLLOWED => AppendAnswer::Success,
+        2 => AppendAnswer::Conflict,
+        3 => AppendAnswer::HigherVote(reader.vote()?),
         other => return Err(damaged(&format!("answer {other}"))),
     };
     reader.end()?;

@@ -326,7 +326,7 @@ impl Spec {
     }
 
     /// The keys among the arguments. If these are malformed, the command fails before it uses a key.
-    pub(crate) fn keys<'a>(&self, args: &'a [Bytes]) -> SmallVec<[&'a Bytes; 4]> {
+    pub(crate) fn keys<'a>(&self, args: &'a [Bytes]) -> SmallVec<&'a Bytes, 4> {
         let counted = |at: usize| {
             let count = args.get(at).and_then(|count| usize::try_from(parse_int(count)?).ok());
             count.and_then(|count| args[at + 1..].get(..count)).unwrap_or_default()

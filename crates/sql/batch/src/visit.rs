@@ -3,7 +3,8 @@
 //! sqlparser compiles its traversal of several hundred node types again for each type of visitor.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, VisitMut, VisitorMut,
+    Expr, GroupByExpr, Ident, ObjectName, OrderBy, OrderByExpr, Query, Select, Statement, TableFactor, ValueWithSpan,
+    VisitMut, VisitorMut,
 };
 use keystead_stream::{Error, Result};
 use std::ops::ControlFlow;
@@ -50,5 +51,9 @@ impl VisitorMut for Erased<'_> {
         Expr: pre_visit_expr, post_visit_expr;
         Statement: pre_visit_statement, post_visit_statement;
         ValueWithSpan: pre_visit_value, post_visit_value;
+        Ident: pre_visit_ident, post_visit_ident;
+        OrderBy: pre_visit_order_by, post_visit_order_by;
+        OrderByExpr: pre_visit_order_by_expr, post_visit_order_by_expr;
+        GroupByExpr: pre_visit_group_by, post_visit_group_by;
     }
 }

@@ -264,7 +264,7 @@ impl RowOperator for Calc {
             let hash = codec::hash_row(row);
             let memo = memos.entry(&(), cx, scope, &hash)?;
             waiting.is_known = memo.outcome.is_some() || std::mem::replace(&mut memo.is_asked, true);
-            waiting.memo = Some((scope.slot, Key::from_slice(scope.key), hash));
+            waiting.memo = Some((scope.slot, Key::from(scope.key), hash));
         }
         self.waiting.push(waiting);
         self.bytes += change.encoded.len();

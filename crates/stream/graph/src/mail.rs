@@ -7,7 +7,7 @@ use keystead_stream::{Data, Key, Result};
 use smallvec::SmallVec;
 
 /// The messages for one key. With a combiner there is only one.
-pub(crate) type Messages<M> = SmallVec<[M; 1]>;
+pub(crate) type Messages<M> = SmallVec<M, 1>;
 
 /// Merges a message into an earlier one, or gives it back.
 pub(crate) type Combine<'a, M> = &'a dyn Fn(&mut M, M) -> Option<M>;
@@ -40,7 +40,7 @@ impl<'a, M: Data> Outbox<'a, M> {
         key.write(&mut self.key);
         match self.by_key.get_mut(&self.key) {
             Some(messages) => add(messages, message, self.combine),
-            None => drop(self.by_key.insert(self.key.clone(), Messages::from_buf([message]))),
+            None => drop(self.by_key.insert(self.key.clone(), Messages::inline([message]))),
         }
     }
 

@@ -84,6 +84,7 @@ impl GroupConfig {
             // `ticker` sends heartbeats and starts elections. What is left of these three are the timeout of a
             // heartbeat, that of a vote, and the write lease.
             enable_tick: false,
+            enable_elect: false,
             heartbeat_interval: (self.write_lease() / 2).as_millis() as u64,
             election_timeout_min: (self.write_lease() * 5 / 6).as_millis() as u64,
             election_timeout_max: self.write_lease().as_millis() as u64,

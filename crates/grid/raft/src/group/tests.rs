@@ -4,13 +4,12 @@ mod elections;
 
 use super::*;
 use crate::network::{GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig, RaftTransport, kind};
-use crate::rpc_codec::{decode_append, encode_append_answer};
+use crate::rpc_codec::{AppendAnswer, decode_append, encode_append_answer};
 use crate::{Committed, LogId, SnapshotChunks, SnapshotMeta, SnapshotSource, StoredMembership};
 use keystead_base::clock::SystemThreads;
 use keystead_net::peer::Lane;
 use keystead_storage::disk::StdDisk;
 use keystead_storage::log::{LogConfig, SharedLog};
-use openraft::raft::AppendEntriesResponse;
 use openraft::storage::RaftLogReader;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -90,7 +89,7 @@ struct JoiningPeer {
 impl RaftTransport for JoiningPeer {
     async fn call(&self, _: NodeId, _: Lane, _: GroupId, _: u8, _: Bytes, _: Duration) -> Result<Bytes> {
         if self.holds.load(Relaxed) {
-            return Ok(encode_append_answer(&AppendEntriesResponse::Success));
+            return Ok(encode_append_answer(&AppendAnswer::Success));
         }
         self.refused.store(true, Relaxed);
         Err(Error::new(Code::NotReady, "this peer holds no replica of the group"))
@@ -218,7 +217,7 @@ impl RaftTransport for SlowLearner {
         while first.is_some() && self.stalls.load(Relaxed) {
             clock::sleep(Duration::from_millis(5)).await;
         }
-        Ok(encode_append_answer(&AppendEntriesResponse::Success))
+        Ok(encode_append_answer(&AppendAnswer::Success))
     }
 }
 

@@ -16,8 +16,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{RPCTypes, RaftNetworkV2};
 use serde::Serialize;
@@ -42,7 +42,7 @@ pub struct ReplicaClient {
 }
 
 type Failed = RPCError<TypeConfig>;
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failed>>;
+type Answers<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, Failed>>;
 
 /// Call parameters, without the payload.
 #[derive(Clone, Copy)]
@@ -88,7 +88,7 @@ impl ReplicaClient {
     async fn synthesized_response(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Option<AppendEntriesResponse<TypeConfig>> {
+    ) -> Option<AppendResult<TypeConfig>> {
         let Shared { ends, log, .. } = &*self.shared;
         if request.entries.is_empty() {
             return None;
@@ -107,7 +107,7 @@ impl ReplicaClient {
 
     /// Fails if this replica may not request votes yet.
     fn check_may_campaign(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Failed> {
-        if request.leadership_transfer {
+        if request.leadership_transfer_from.is_some() {
             return Ok(());
         }
         self.shared.promise.check_may_campaign().map_err(|bound| RPCError::Unreachable(Unreachable::new(&bound)))
@@ -142,7 +142,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if let Some(answer) = self.synthesized_response(&request).await {
             return Ok(answer);
         }
@@ -160,21 +160,14 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
             let payload = codec::encode_append(self.target, &request, count, self.shared.lease.name_promise())?;
             let (answer, followed) = codec::decode_append_answer(self.send(call, payload).await?)?;
             self.followed.store(followed, Relaxed);
-            Ok(answer)
+            // If only some entries were sent, openraft sends the remaining ones next.
+            answer.into_result(request.prev_log_id, &request.entries[..count])
         };
         let answer = answer.await;
         if !request.entries.is_empty() && answer.is_ok() {
-            self.lacks_earlier = matches!(answer, Ok(AppendEntriesResponse::Conflict));
+            self.lacks_earlier = matches!(answer, Ok(Err(AppendError::Conflict { .. })));
         }
-        match answer {
-            // After a partial success, openraft sends the remaining entries next.
-            Ok(AppendEntriesResponse::Success) if count < request.entries.len() => {
-                let last_sent = request.entries.get(count.wrapping_sub(1)).map(|entry| entry.log_id);
-                Ok(AppendEntriesResponse::PartialSuccess(last_sent))
-            }
-            Ok(answer) => Ok(answer),
-            Err(error) => Err(self.rpc_error(call, &error)),
-        }
+        answer.map_err(|error| self.rpc_error(call, &error))
     }
 
     fn stream_append<'s, S>(&'s mut self, appends: S, option: RPCOption) -> BoxFuture<'s, Result<Answers<'s>, Failed>>
@@ -210,7 +203,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.check_may_campaign(&request)?;
-        self.control(kind::PRE_VOTE, RPCTypes::Vote, &request).await
+        self.control(kind::PRE_VOTE, RPCTypes::PreVote, &request).await
     }
 
     async fn full_snapshot(

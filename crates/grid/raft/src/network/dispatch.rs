@@ -33,7 +33,8 @@ where
         kind::HEARTBEAT | kind::APPEND => {
             let request = meant_for(raft.node_id(), codec::decode_append(payload)?)?;
             check_contiguous(&request)?;
-            Ok(codec::encode_append_answer(&raft.append_entries(request).await.map_err(stopped)?))
+            let result = raft.append_entries(request).await.map_err(stopped)?;
+            Ok(codec::encode_append_answer(&result.into()))
         }
         kind::VOTE => {
             let request: VoteRequest<TypeConfig> = meant_for(raft.node_id(), codec::decode_request(payload)?)?;
@@ -66,7 +67,8 @@ pub fn lacks_entries(asked: Bytes, answer: Bytes) -> bool {
 
 /// Whether a vote request results from a leadership transfer.
 pub fn is_leadership_transfer(asked: Bytes) -> bool {
-    codec::decode_request::<VoteRequest<TypeConfig>>(asked).is_ok_and(|(_, request)| request.leadership_transfer)
+    codec::decode_request::<VoteRequest<TypeConfig>>(asked)
+        .is_ok_and(|(_, request)| request.leadership_transfer_from.is_some())
 }
 
 /// The term that a request for a vote or pre-vote names.

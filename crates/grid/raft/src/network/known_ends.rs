@@ -16,7 +16,7 @@
 
 use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 use keystead_base::types::ReplicaId;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendError, AppendResult};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -67,17 +67,15 @@ impl KnownEnds {
 
 /// The response of a follower whose log matches the leader's and ends at `end`. `None` if the append must be sent,
 /// because the follower will store its entries.
-pub(super) fn answer(
-    previous: Option<&LogId>,
-    entries: &[Entry],
-    end: &LogId,
-) -> Option<AppendEntriesResponse<TypeConfig>> {
-    let last = entries.last()?.log_id.index;
-    match previous.map(|id| id.index) {
-        Some(previous) if previous > end.index => Some(AppendEntriesResponse::Conflict),
-        Some(previous) if previous == end.index => None,
-        _ if last <= end.index => Some(AppendEntriesResponse::Success),
-        _ => Some(AppendEntriesResponse::PartialSuccess(Some(*end))),
+pub(super) fn answer(previous: Option<&LogId>, entries: &[Entry], end: &LogId) -> Option<AppendResult<TypeConfig>> {
+    let last = entries.last()?.log_id;
+    match previous {
+        Some(previous) if previous.index > end.index => {
+            Some(Err(AppendError::Conflict { log_id: *previous, hint: None }))
+        }
+        Some(previous) if previous.index == end.index => None,
+        _ if last.index <= end.index => Some(Ok(Some(last))),
+        _ => Some(Ok(Some(*end))),
     }
 }
 
@@ -122,11 +120,13 @@ mod tests {
     }
 
     /// Models the response of an openraft follower, without writing anything.
-    fn honest(previous: Option<u64>, last: u64, end: u64) -> Option<AppendEntriesResponse<TypeConfig>> {
+    fn honest(previous: Option<u64>, last: u64, end: u64) -> Option<AppendResult<TypeConfig>> {
         let has = |index: u64| index <= end;
         match previous {
-            Some(previous) if !has(previous) => Some(AppendEntriesResponse::Conflict),
-            _ if has(last) => Some(AppendEntriesResponse::Success),
+            Some(previous) if !has(previous) => {
+                Some(Err(AppendError::Conflict { log_id: log_id(1, previous), hint: None }))
+            }
+            _ if has(last) => Some(Ok(Some(log_id(1, last)))),
             _ => None,
         }
     }
@@ -147,7 +147,7 @@ mod tests {
                         // Missing entries must be sent, starting at the first missing one.
                         None if previous == Some(end) => assert_eq!(known, None),
                         None => {
-                            assert_eq!(known, Some(AppendEntriesResponse::PartialSuccess(Some(log_id(1, end)))));
+                            assert_eq!(known, Some(Ok(Some(log_id(1, end)))));
                         }
                     }
                 }

@@ -92,33 +92,43 @@ fn the_membership_format_is_fixed() {
 
 #[test]
 fn the_answer_formats_are_fixed() {
-    let higher = AppendEntriesResponse::HigherVote(vote(3, 1, false));
+    let higher = AppendAnswer::HigherVote(vote(3, 1, false));
     let cases = [
-        (AppendEntriesResponse::Success, vec![1, 0]),
-        (AppendEntriesResponse::PartialSuccess(None), vec![1, 1, 0]),
-        (AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))), [vec![1, 1, 1], le(1), le(2)].concat()),
-        (AppendEntriesResponse::Conflict, vec![1, 2]),
+        (AppendAnswer::Success, vec![1, 0]),
+        (AppendAnswer::Conflict, vec![1, 2]),
         (higher, [vec![1, 3], le(3), le(1), vec![0]].concat()),
     ];
     for (answer, golden) in cases {
         assert_eq!(encode_append_answer(&answer), golden);
         assert_eq!(decode_append_answer(golden.into()), Ok((answer, false)));
     }
-    let followed = followed_answer(encode_append_answer(&AppendEntriesResponse::Success));
+    let followed = followed_answer(encode_append_answer(&AppendAnswer::Success));
     assert_eq!(&followed[..], [1, 4]);
-    assert_eq!(decode_append_answer(followed), Ok((AppendEntriesResponse::Success, true)));
-    let conflict = encode_append_answer(&AppendEntriesResponse::Conflict);
+    assert_eq!(decode_append_answer(followed), Ok((AppendAnswer::Success, true)));
+    let conflict = encode_append_answer(&AppendAnswer::Conflict);
     assert_eq!(followed_answer(conflict.clone()), conflict);
+}
+
+#[test]
+fn a_success_acknowledges_only_the_entries_that_were_sent() {
+    let previous = Some(log_id(1, 4));
+    let sent = [Entry { log_id: log_id(2, 5), payload: EntryPayload::Blank }];
+    assert_eq!(AppendAnswer::Success.into_result(previous, &sent), Ok(Ok(Some(log_id(2, 5)))));
+    assert_eq!(AppendAnswer::Success.into_result(previous, &[]), Ok(Ok(previous)));
+    let conflict = AppendError::Conflict { log_id: log_id(1, 4), hint: None };
+    assert_eq!(AppendAnswer::Conflict.into_result(previous, &sent), Ok(Err(conflict)));
+    assert!(AppendAnswer::Conflict.into_result(None, &sent).is_err());
 }
 
 #[test]
 fn the_vote_format_is_fixed() {
     let mut request = VoteRequest::<TypeConfig>::new(vote(2, 7, false), Some(log_id(1, 4)));
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(vote(1, 3, true));
     let bytes = encode_request(9, &request).expect("encodes");
     let golden =
         b"\x01\x09\0\0\0\0\0\0\0\x83\xA4vote\x82\xA9leader_id\x82\xA4term\x02\xA9voted_for\x07\xA9committed\xC2\
-        \xABlast_log_id\x82\xA9leader_id\x01\xA5index\x04\xB3leadership_transfer\xC3";
+        \xABlast_log_id\x82\xA9leader_id\x01\xA5index\x04\xB8leadership_transfer_from\
+        \x82\xA9leader_id\x82\xA4term\x01\xA9voted_for\x03\xA9committed\xC3";
     assert_eq!(bytes, golden.as_slice(), "{}", String::from_utf8_lossy(&bytes));
     assert_eq!(decode_request(bytes), Ok((9, request)));
 }

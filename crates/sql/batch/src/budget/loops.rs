@@ -111,10 +111,6 @@ impl AggregateUDFImpl for OverFrames {
         self.function.return_field(arguments)
     }
 
-    fn is_nullable(&self) -> bool {
-        self.function.is_nullable()
-    }
-
     fn default_value(&self, ty: &DataType) -> Result<ScalarValue> {
         self.function.default_value(ty)
     }

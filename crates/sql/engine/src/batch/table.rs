@@ -185,12 +185,12 @@ impl TableProvider for GridTable {
     async fn scan(
         &self,
         _state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[df::Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>, DataFusionError> {
         // Partial aggregates are added after optimisation, so nothing projects them.
-        let read = projection.cloned().unwrap_or_else(|| (0..self.columns().len()).collect());
+        let read = projection.map_or_else(|| (0..self.columns().len()).collect(), <[usize]>::to_vec);
         let columns: Vec<Column> = read.iter().map(|at| self.columns()[*at].clone()).collect();
         let fragment = Fragment {
             format: FORMAT,

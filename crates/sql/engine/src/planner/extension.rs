@@ -5,7 +5,7 @@
 use crate::data::Column;
 use crate::expr::Expr;
 use crate::plan::{Match, Window};
-use datafusion::arrow::datatypes::Field;
+use datafusion::arrow::datatypes::{Field, Metadata};
 use datafusion::common::{self, DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{self as df, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
 use keystead_sql_streaming::data::instants::{self, Mark};
@@ -69,7 +69,7 @@ impl Relation {
         let (qualifier, mut marks) = (qualifier.map(TableReference::bare), marks.into_iter());
         let field = |it: &Column| Field::new(&it.name, instants::marked(&it.ty.to_arrow(), &mut marks), it.nullable);
         let fields = own.iter().map(field).map(|field| (qualifier.clone(), Arc::new(field))).collect();
-        let own = DFSchema::new_with_metadata(fields, Default::default())?;
+        let own = DFSchema::new_with_metadata(fields, Metadata::default())?;
         Ok(LogicalPlan::Extension(Extension { node: Arc::new(Relation::new(Arc::new(kind), input, own)?) }))
     }
 
@@ -85,7 +85,7 @@ impl Relation {
             .flat_map(|input| input.schema().iter());
         let fields = inherited.chain(own.iter()).map(|(qualifier, field)| (qualifier.cloned(), Arc::clone(field)));
         // A new schema, because the input's unique keys do not hold for copies of its rows.
-        let schema = DFSchema::new_with_metadata(fields.collect(), Default::default())?;
+        let schema = DFSchema::new_with_metadata(fields.collect(), Metadata::default())?;
         schema.check_names()?;
         Ok(Relation { kind, input, own, schema: Arc::new(schema) })
     }

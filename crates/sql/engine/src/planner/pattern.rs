@@ -104,7 +104,7 @@ fn ordering(
     schema: &DFSchema,
 ) -> Result<(usize, Vec<SortKey>)> {
     let key = |key: ast::OrderByExpr| {
-        let descending = key.options.asc == Some(false);
+        let descending = key.options.sort == Some(ast::OrderBySort::Desc);
         let nulls_first = key.options.nulls_first.unwrap_or(!descending);
         Ok(SortKey { column: scope.column(key.expr, schema, "ORDER BY")?, descending, nulls_first })
     };

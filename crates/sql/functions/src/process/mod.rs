@@ -71,7 +71,7 @@ impl Stage {
             self.most = self.shape.callee.rows();
         }
         self.bytes += scope.key.len();
-        self.events.push(Event { slot: scope.slot, key: Key::from_slice(scope.key), kind, time, watermark, row });
+        self.events.push(Event { slot: scope.slot, key: Key::from(scope.key), kind, time, watermark, row });
     }
 
     fn is_full(&self) -> bool {

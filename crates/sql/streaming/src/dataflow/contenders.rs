@@ -18,7 +18,7 @@ const MOST: u64 = 100;
 pub(super) struct Contenders {
     order: Vec<SortKey>,
     count: usize,
-    best: HashMap<Key, SmallVec<[Ordered; 1]>>,
+    best: HashMap<Key, SmallVec<Ordered, 1>>,
     rank: Vec<u8>,
 }
 
@@ -47,7 +47,7 @@ impl Contenders {
         for by in &self.order {
             codec::put_sortable(&mut self.rank, &row[by.column], by.descending, by.nulls_first);
         }
-        let (rank, best) = (Ordered(Key::from_slice(&self.rank)), self.best.entry(Key::from_slice(key)).or_default());
+        let (rank, best) = (Ordered(Key::from(&self.rank[..])), self.best.entry(Key::from(key)).or_default());
         let better = best.partition_point(|other| *other < rank);
         if better < self.count {
             best.truncate(self.count - 1);

@@ -8,7 +8,7 @@ use crate::plan::Aggregate;
 use bytes::Bytes;
 use keystead_stream::Result;
 use keystead_stream::engine::{Context, varint};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// A set's members are the bits of a `u64`, and its number is a byte.
@@ -46,7 +46,7 @@ pub(super) struct Tally {
     /// Rises with the first arrival of each entry.
     pub(super) order: u64,
     /// For each member of the set, the rows with these values. It is 0 or 1 unless the set needs the number.
-    pub(super) counts: SmallVec<[u64; 4]>,
+    pub(super) counts: SmallVec<u64, 4>,
     pub(super) values: Row,
 }
 
@@ -221,7 +221,7 @@ impl Calls {
             None if delta.adds => {
                 let kept = set.columns.iter().filter(|_| set.keeps_values);
                 let values = kept.map(|column| delta.row[*column].clone()).collect();
-                let mut tally = Tally { order, counts: smallvec![0; set.members.len()], values };
+                let mut tally = Tally { order, counts: std::iter::repeat_n(0, set.members.len()).collect(), values };
                 bits(takers).for_each(|bit| tally.counts[bit] = 1);
                 entries.insert(key, tally);
                 return Ok(takers);

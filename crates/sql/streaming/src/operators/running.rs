@@ -2,7 +2,7 @@
 
 use super::calls::{Calls, Delta, Purpose, Set, Tally, bits};
 use super::percentiles;
-use super::state::{Key, Place, Seen, Sorted, damaged};
+use super::state::{Place, Seen, Sorted, damaged};
 use crate::aggregates::State;
 use crate::data::{Row, Value, codec};
 use keystead_stream::Result;
@@ -139,7 +139,7 @@ fn track_arrival(
         entries.insert(key, Tally { order, ..Tally::default() });
         entries.insert(&by_arrival(order), Tally { values: vec![value.clone()], ..Tally::default() });
     } else if let Some((found, tally)) = entries.seek(cx, key)?.filter(|(found, _)| found.starts_with(key)) {
-        let (found, order) = (Key::from_slice(found), tally.order);
+        let (found, order) = (found.clone(), tally.order);
         entries.remove(cx, &found)?;
         entries.remove(cx, &by_arrival(order))?;
     }

@@ -213,7 +213,7 @@ impl Node {
                 [(_, a)] => self.apply(&[a]),
                 [(_, a), (_, b)] => self.apply(&[a, b]),
                 [(_, a), (_, b), (_, c)] => self.apply(&[a, b, c]),
-                all => self.apply(&all.iter().map(|(_, value)| &**value).collect::<SmallVec<[&Value; 8]>>()),
+                all => self.apply(&all.iter().map(|(_, value)| &**value).collect::<SmallVec<&Value, 8>>()),
             }?);
             held.add_value(&results[picks[row]])?;
         }

@@ -154,8 +154,8 @@ impl Node {
             (_, arguments) => {
                 let mut held = Held::default();
                 let values = arguments.iter().map(|argument| argument.kept(row, &mut held));
-                let values: SmallVec<[Cow<'a, Value>; 4]> = values.collect::<Result<_>>()?;
-                self.apply(&values.iter().map(|value| &**value).collect::<SmallVec<[&Value; 4]>>())?
+                let values: SmallVec<Cow<'a, Value>, 4> = values.collect::<Result<_>>()?;
+                self.apply(&values.iter().map(|value| &**value).collect::<SmallVec<&Value, 4>>())?
             }
         }))
     }

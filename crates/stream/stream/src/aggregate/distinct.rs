@@ -89,11 +89,11 @@ fn estimate(registers: &[u8]) -> u64 {
 }
 
 /// Takes a serialized value, without allocating if it is short.
-struct Buffer(SmallVec<[u8; 64]>);
+struct Buffer(SmallVec<u8, 64>);
 
 impl std::io::Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.extend_from_slice(bytes);
+        self.0.extend_from_slice_copy(bytes);
         Ok(bytes.len())
     }
 

@@ -49,7 +49,7 @@ impl OrderedState {
     ) -> Result<Vec<(Bytes, Bytes)>> {
         let (first, from) = (cx.row(self.state, scope, prefix), cx.row(self.state, scope, from.max(prefix)));
         let head = first.len() - prefix.len();
-        let changed = self.changes.range(Ordered(RowKey::from_slice(&from))..).map(|(row, value)| (&row.0, value));
+        let changed = self.changes.range(Ordered(RowKey::from(&from[..]))..).map(|(row, value)| (&row.0, value));
         let mut changed = changed.take_while(|(row, _)| row.starts_with(&first)).peekable();
         let own = |(row, value): (&RowKey, &Option<Bytes>)| {
             value.as_ref().map(|value| (Bytes::copy_from_slice(&row[head..]), value.clone()))
@@ -90,7 +90,7 @@ impl OrderedState {
 
 /// The first key after this one.
 fn successor(key: &[u8]) -> RowKey {
-    let mut next = RowKey::from_slice(key);
+    let mut next = RowKey::from(key);
     next.push(0);
     next
 }
@@ -108,7 +108,7 @@ pub struct OrderedScan {
 impl OrderedScan {
     /// A scan of the sub-keys that start with `prefix`, from `from` (inclusive) on.
     pub fn new(prefix: &[u8], from: &[u8]) -> Self {
-        let (prefix, from) = (RowKey::from_slice(prefix), Some(RowKey::from_slice(from)));
+        let (prefix, from) = (RowKey::from(prefix), Some(RowKey::from(from)));
         OrderedScan { prefix, from, page: Vec::new().into_iter(), page_size: 4 }
     }
 

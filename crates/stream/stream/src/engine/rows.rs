@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 /// A row key; short ones need no allocation.
-pub type RowKey = SmallVec<[u8; INLINE]>;
+pub type RowKey = SmallVec<u8, INLINE>;
 
 /// The kinds of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,18 +47,18 @@ pub fn key(table: Table, id: u32, scope: Scope<'_>, sub: &[u8]) -> RowKey {
         row[HEAD] = scope.key.len() as u8;
         row[HEAD + 1..key_end].copy_from_slice(scope.key);
         row[key_end..end].copy_from_slice(sub);
-        return RowKey::from_buf_and_len(row, end);
+        return RowKey::inline_with_length(row, end);
     }
     let mut row = RowKey::with_capacity(end + 1);
-    row.extend_from_slice(&prefix(scope.slot, table, id));
+    row.extend_from_slice_copy(&prefix(scope.slot, table, id));
     let mut length = scope.key.len();
     while length >= 0x80 {
         row.push(length as u8 | 0x80);
         length >>= 7;
     }
     row.push(length as u8);
-    row.extend_from_slice(scope.key);
-    row.extend_from_slice(sub);
+    row.extend_from_slice_copy(scope.key);
+    row.extend_from_slice_copy(sub);
     row
 }
 

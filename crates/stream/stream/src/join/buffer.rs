@@ -120,11 +120,11 @@ impl Buffer {
         prefix: &[u8],
         row: &[u8],
     ) -> Result<(RowKey, Option<Bytes>)> {
-        let mut sub = RowKey::from_slice(prefix);
-        sub.extend_from_slice(&xxh3_64(row).to_be_bytes());
+        let mut sub = RowKey::from(prefix);
+        sub.extend_from_slice_copy(&xxh3_64(row).to_be_bytes());
         let mut value = self.rows.get(cx, scope, &sub)?;
         if Entry::of(row, value.as_deref())?.row != row {
-            sub.extend_from_slice(row);
+            sub.extend_from_slice_copy(row);
             value = self.rows.get(cx, scope, &sub)?;
         }
         Ok((sub, value))
@@ -141,7 +141,7 @@ impl Buffer {
         let (mut sub, mut value) = self.find(cx, scope, prefix, row)?;
         // The row that had the same hash may have gone.
         if value.is_none() && sub.len() == prefix.len() + 8 && row.len() < u16::MAX.into() {
-            sub.extend_from_slice(row);
+            sub.extend_from_slice_copy(row);
             value = self.rows.get(cx, scope, &sub)?;
         }
         Ok(value.map(|value| (sub, value)))

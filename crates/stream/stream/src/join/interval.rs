@@ -169,7 +169,7 @@ impl IntervalJoin {
         if self.unanswered.as_ref().is_some_and(|last| (last.0, last.1, &last.2[..]) == (side, time, scope.key)) {
             return self.store(&probe, scope, cx);
         }
-        self.unanswered = Some((side, time, RowKey::from_slice(scope.key)));
+        self.unanswered = Some((side, time, RowKey::from(scope.key)));
         self.probe(probe, scope, cx, front)
     }
 

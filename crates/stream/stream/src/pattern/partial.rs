@@ -29,7 +29,7 @@ pub(super) struct Partial {
     pub(super) status: Status,
     /// The time of its first event.
     pub(super) began: i64,
-    pub(super) runs: SmallVec<[Run; 2]>,
+    pub(super) runs: SmallVec<Run, 2>,
     /// The number of events in its last step.
     pub(super) count: u32,
     /// A bit for each step that may take its next event.

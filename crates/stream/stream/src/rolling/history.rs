@@ -19,7 +19,7 @@ use std::marker::PhantomData;
 const PAGE: usize = 16;
 
 /// A week of daily buckets and one more need no allocation.
-type Buckets<Acc> = SmallVec<[(i64, Acc); 8]>;
+type Buckets<Acc> = SmallVec<(i64, Acc), 8>;
 
 /// All buckets of one key. There is at least one, except while an event is being added.
 pub(crate) struct History<Acc> {

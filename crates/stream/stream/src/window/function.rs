@@ -104,7 +104,7 @@ pub(super) struct Whole<K, F>(pub(super) F, pub(super) PhantomData<K>);
 #[derive(Default)]
 pub(super) struct Segments {
     /// The window under which each segment's rows were first stored, and their number.
-    segments: SmallVec<[(Window, u32); 1]>,
+    segments: SmallVec<(Window, u32), 1>,
     bytes: u64,
 }
 

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use std::time::Duration;
 
 /// The timers that a window's trigger has set.
-pub(super) type TriggerTimers = SmallVec<[(TimeDomain, Timestamp); 2]>;
+pub(super) type TriggerTimers = SmallVec<(TimeDomain, Timestamp), 2>;
 
 /// What happens to a window after an event or timer. A window without contents emits nothing when it fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

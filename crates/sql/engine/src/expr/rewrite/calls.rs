@@ -45,14 +45,14 @@ fn is_parameter(expr: &Expr) -> bool {
 }
 
 pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
-    let matching = |name, negated: &bool, value: &mut Expr, pattern: &mut Expr, escape: &mut Option<_>| {
-        not(*negated, call(name, [take(value), take(pattern)].into_iter().chain(escape.take().map(Expr::Value))))
+    let matching = |name, negated: &bool, value: &mut Expr, pattern: &mut Expr, escape: &mut Option<Box<Expr>>| {
+        not(*negated, call(name, [take(value), take(pattern)].into_iter().chain(escape.as_deref_mut().map(take))))
     };
     *expr = match expr {
         // DataFusion infers a parameter's type from its own cast, and knows further types.
         Expr::Cast { expr, .. } if is_parameter(expr) => return Ok(()),
         Expr::Cast { data_type: DataType::Regclass, .. } => return Ok(()),
-        Expr::Cast { kind, expr, data_type, array: false, format: None } => {
+        Expr::Cast { kind, expr, data_type, format: None } => {
             let name = if matches!(kind, CastKind::TryCast | CastKind::SafeCast) { "try_cast" } else { "cast" };
             match sql_type(data_type) {
                 Ok(ty) => limit_length(cast(name, keep_fraction(take(expr), data_type), &ty), data_type),

@@ -116,7 +116,7 @@ fn with_null_clause(parser: &mut Parser<'_>, name: &str, arguments: Vec<Expr>) -
 }
 
 fn cast(kind: CastKind, value: Expr, data_type: DataType) -> Expr {
-    Expr::Cast { kind, expr: Box::new(value), data_type, array: false, format: None }
+    Expr::Cast { kind, expr: Box::new(value), data_type, format: None }
 }
 
 /// Parses the clauses that only `JSON_QUERY` has.

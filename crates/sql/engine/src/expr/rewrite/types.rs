@@ -25,8 +25,12 @@ pub(super) fn mask(name: &DataType) -> String {
     match name {
         DataType::Timestamp(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => "1".to_owned(),
         DataType::Timestamp(..) | DataType::TimestampNtz(_) => "0".to_owned(),
-        DataType::Array(ArrayElemTypeDef::AngleBracket(it) | ArrayElemTypeDef::SquareBracket(it, _)) => mask(it),
-        DataType::Map(key, value) => mask(key) + &mask(value),
+        DataType::Array(
+            ArrayElemTypeDef::AngleBracket(it)
+            | ArrayElemTypeDef::SquareBracket(it, _)
+            | ArrayElemTypeDef::Qualified(it, _),
+        ) => mask(it),
+        DataType::Map(key, value, _) => mask(key) + &mask(value),
         DataType::Struct(fields, _) => fields.iter().map(|field| mask(&field.field_type)).collect(),
         DataType::Custom(word, _) => match word.to_string().to_lowercase().as_str() {
             "timestamp_ltz" => "1".to_owned(),
@@ -67,10 +71,12 @@ pub(crate) fn sql_type(name: &DataType) -> Result<SqlType> {
             ..
         } => SqlType::IntervalMonth,
         Name::Interval { fields: Some(_), .. } => SqlType::IntervalDay,
-        Name::Array(ArrayElemTypeDef::AngleBracket(element) | ArrayElemTypeDef::SquareBracket(element, None)) => {
-            SqlType::Array(Box::new(sql_type(element)?))
-        }
-        Name::Map(key, value) => SqlType::Map(Box::new(sql_type(key)?), Box::new(sql_type(value)?)),
+        Name::Array(
+            ArrayElemTypeDef::AngleBracket(element)
+            | ArrayElemTypeDef::SquareBracket(element, None)
+            | ArrayElemTypeDef::Qualified(element, None),
+        ) => SqlType::Array(Box::new(sql_type(element)?)),
+        Name::Map(key, value, _) => SqlType::Map(Box::new(sql_type(key)?), Box::new(sql_type(value)?)),
         Name::Struct(fields, _) => {
             let field = |field: &StructField| {
                 Ok(Column::new(&field.field_name.as_ref().ok_or_else(unsupported)?.value, sql_type(&field.field_type)?))

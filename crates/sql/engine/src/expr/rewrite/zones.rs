@@ -15,7 +15,7 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<()> {
     let is_local_clock = |name: String| name.eq_ignore_ascii_case("localtimestamp");
     let local_clock = || cast("cast", call("now", []), SqlType::Timestamp(3), "");
     *expr = match expr {
-        Expr::Cast { kind, expr, data_type, array: false, format: None } if mask(data_type).contains('1') => {
+        Expr::Cast { kind, expr, data_type, format: None } if mask(data_type).contains('1') => {
             let name = if matches!(kind, CastKind::TryCast | CastKind::SafeCast) { "try_cast" } else { "cast" };
             cast(name, take(expr), sql_type(data_type)?, &mask(data_type))
         }

@@ -5,7 +5,9 @@ use crate::syntax::visit;
 use datafusion::common::Result;
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, LogicalPlanBuilder, ScalarUDF, SortExpr, lit};
-use datafusion::sql::sqlparser::ast::{self, Ident, OrderByExpr, OrderByKind, SelectItem, SetExpr, TableFactor};
+use datafusion::sql::sqlparser::ast::{
+    self, Ident, OrderByExpr, OrderByKind, OrderBySort, SelectItem, SetExpr, TableFactor,
+};
 use keystead_stream::Error;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -57,7 +59,11 @@ impl Elements {
                 Some(at) => fields.get(at).cloned().ok_or_else(unknown)?,
                 None => context.sql_to_expr(expr, rows.schema())?,
             };
-            let ascends = options.asc.unwrap_or(true);
+            let ascends = match options.sort {
+                None | Some(OrderBySort::Asc) => true,
+                Some(OrderBySort::Desc) => false,
+                Some(OrderBySort::Using(_)) => return Err(unsupported("ORDER BY has USING", "write ASC or DESC")),
+            };
             order.push(value.sort(ascends, options.nulls_first.unwrap_or(ascends)));
         }
         if is_distinct && added > 0 {

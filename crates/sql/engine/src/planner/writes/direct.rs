@@ -128,7 +128,7 @@ impl Planner<'_> {
             let output =
                 columns.iter().position(|it| it.name == name).filter(|_| matches!(key.expr, ast::Expr::Identifier(_)));
             let column = output.map(|at| positions[at]).or_else(|| self.target.position(name))?;
-            let is_descending = key.options.asc == Some(false);
+            let is_descending = key.options.sort == Some(ast::OrderBySort::Desc);
             let has_nulls_first = key.options.nulls_first.unwrap_or(!is_descending);
             // A batch query has its own order for the zeros and NaNs of floats.
             (!all[column].ty.is_nested() && !all[column].ty.is_float()).then_some(SortKey {

@@ -16,7 +16,7 @@ use crate::expr::{Expr, RowEvaluator};
 use crate::functions::{Functions, zoned};
 use crate::syntax::{Name, Query, Verb, Write, invalid, on_large_stack, refuse};
 use crate::tables::managed;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Field, Metadata};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr as df;
 use datafusion::sql::planner::PlannerContext;
@@ -115,7 +115,7 @@ impl<'a> RowPlanner<'a> {
                 |((column, _), ty): (&(Column, _), &DataType)| Arc::new(Field::new(&column.name, ty.clone(), true));
             self.entry.columns.iter().zip(&types).map(move |column| (Some(TableReference::bare(*row)), field(column)))
         });
-        let schema = DFSchema::new_with_metadata(fields.collect(), Default::default()).map_err(explain_error)?;
+        let schema = DFSchema::new_with_metadata(fields.collect(), Metadata::default()).map_err(explain_error)?;
         let provider = Provider { environment, sources: &Sources::new(), relations: Vec::new() };
         let expr = provider.planner().sql_to_expr(tree, &schema, &mut PlannerContext::new()).map_err(explain_error)?;
         Ok((expr, schema))

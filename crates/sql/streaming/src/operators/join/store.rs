@@ -171,7 +171,7 @@ impl Store {
             });
         }
         self.cached += 2 * (size_of_val(&halves) + size_of::<(Key, usize)>()) + scope.key.len();
-        self.index.insert(Key::from_slice(scope.key), self.keys.len());
+        self.index.insert(Key::from(scope.key), self.keys.len());
         self.keys.push(halves);
         Ok(self.keys.len() - 1)
     }
@@ -219,7 +219,7 @@ impl Store {
         sub[1..].copy_from_slice(&xxh3_64(row).to_be_bytes());
         if self.keys[key.at][side as usize].note(&sub) {
             self.cached += 2 * size_of::<u32>();
-            return Ok(Place { sub: Key::from_slice(&sub), value: None, is_new: true });
+            return Ok(Place { sub: Key::from(&sub[..]), value: None, is_new: true });
         }
         let (sub, value) = self.read(cx, key, &[side]).find(cx, key.scope, &sub[..1], row)?;
         Ok(Place { sub, value, is_new: false })

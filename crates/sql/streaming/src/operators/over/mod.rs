@@ -205,12 +205,12 @@ impl Work<'_, '_> {
 
     /// Enters the next waiting row of this time, if one is left.
     fn enter_peer(&mut self, time: i64, row: &mut Row) -> Result<bool> {
-        let mut from = Key::from_slice(&self.partition.entered);
+        let mut from = Key::from(&self.partition.entered[..]);
         from.push(0);
         let next = self.partition.waiting.seek(self.cx, &from, |key, encoded| {
             (time_of(key) == time).then(|| {
                 self.piece.count(encoded);
-                decode_into(encoded, row).map(|()| Key::from_slice(key))
+                decode_into(encoded, row).map(|()| Key::from(key))
             })
         })?;
         let Some(key) = next.flatten() else { return Ok(false) };

@@ -202,7 +202,7 @@ struct Top {
 
 impl RowOperator for Top {
     fn on_row(&mut self, _: usize, change: &Change<'_>, cx: &mut Context<'_>, _: &mut Changes) -> Result<()> {
-        let (shape, key, mut tag, mut closes) = (&*self.shape, &mut self.key, Key::from_slice(&[CLOSE]), None);
+        let (shape, key, mut tag, mut closes) = (&*self.shape, &mut self.key, Key::from(&[CLOSE]), None);
         if let Some((start, end)) = shape.rank.window {
             let (start, end) = (window_bound(&change.row[start])?, window_bound(&change.row[end])?);
             let last = shape.zone.last_before(end);
@@ -210,8 +210,8 @@ impl RowOperator for Top {
                 cx.count_late();
                 return Ok(());
             }
-            tag.extend_from_slice(&time_key(end));
-            tag.extend_from_slice(&time_key(start));
+            tag.extend_from_slice_copy(&time_key(end));
+            tag.extend_from_slice_copy(&time_key(start));
             closes = Some(Timestamp(last));
         }
         key.clear();

@@ -210,7 +210,7 @@ impl RowOperator for Partitions {
                 is_settled = partition.emit(&self.shape, cx, &mut piece, out)?;
             }
             if !is_settled {
-                unfinished.push((scope.slot, Key::from_slice(scope.key)));
+                unfinished.push((scope.slot, Key::from(scope.key)));
             }
             Ok(())
         })?;

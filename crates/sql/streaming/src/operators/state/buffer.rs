@@ -15,7 +15,7 @@ const READ_AT_ONCE: u64 = 64;
 /// The start of a key that sorts by a time.
 #[inline]
 pub(crate) fn time_key(time: i64) -> Key {
-    Key::from_slice(&(time ^ i64::MIN).to_be_bytes())
+    Key::from(&(time ^ i64::MIN).to_be_bytes()[..])
 }
 
 /// The time of a key that starts with [`time_key`].
@@ -132,11 +132,11 @@ impl Buffer {
     pub(crate) fn push(&mut self, cx: &Context<'_>, time: i64, order: &[u8], row: &[u8]) -> Result<()> {
         let mut key = time_key(time);
         if !order.is_empty() {
-            key.extend_from_slice(order);
+            key.extend_from_slice_copy(order);
         }
         put_counter(&mut key, self.arrivals);
         if self.queue(cx)?.and_then(|queue| queue.insert(&key, row, false)).is_none() {
-            self.sorted(cx)?.insert(&key, Key::from_slice(row));
+            self.sorted(cx)?.insert(&key, Key::from(row));
         }
         (self.len, self.arrivals) = (self.len + 1, self.arrivals + 1);
         Ok(())

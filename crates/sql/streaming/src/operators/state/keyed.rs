@@ -56,8 +56,8 @@ impl Place {
 
     /// The start of the row keys with this tag. No tag of a key may be a prefix of another.
     pub(crate) fn prefix(&self, tag: &[u8]) -> RowKey {
-        let mut prefix = RowKey::from_slice(&self.prefix);
-        prefix.extend_from_slice(tag);
+        let mut prefix = RowKey::from(&self.prefix[..]);
+        prefix.extend_from_slice_copy(tag);
         prefix
     }
 

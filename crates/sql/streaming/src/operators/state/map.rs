@@ -29,7 +29,7 @@ fn search<V>(few: &VecDeque<(Key, V)>, key: &[u8]) -> Result<usize, usize> {
 }
 
 fn ordered(key: &[u8]) -> Ordered {
-    Ordered(Key::from_slice(key))
+    Ordered(Key::from(key))
 }
 
 /// The items of whichever is present.
@@ -69,7 +69,7 @@ impl<V> SmallMap<V> {
                     if few.len() == few.capacity() {
                         few.reserve_exact(few.len().max(1));
                     }
-                    few.insert(at, (Key::from_slice(key), value));
+                    few.insert(at, (Key::from(key), value));
                 }
             },
             SmallMap::Many(many) => drop(many.insert(ordered(key), value)),

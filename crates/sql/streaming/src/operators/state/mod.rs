@@ -43,7 +43,7 @@ pub fn take_signed(bytes: &mut &[u8]) -> Result<i64> {
 
 #[inline]
 pub(crate) fn take_key(bytes: &mut &[u8]) -> Result<Key> {
-    varint::take_bytes(bytes).map(Key::from_slice).ok_or_else(damaged)
+    varint::take_bytes(bytes).map(Key::from).ok_or_else(damaged)
 }
 
 /// A hash table uses both the lowest and the highest bits of a hash.

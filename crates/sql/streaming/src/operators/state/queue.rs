@@ -85,7 +85,7 @@ impl Queue {
 
     #[inline]
     pub(super) fn pop(&mut self) -> Option<Key> {
-        let (value, end) = self.first().map(|row| (Key::from_slice(row.value), row.end))?;
+        let (value, end) = self.first().map(|row| (Key::from(row.value), row.end))?;
         self.head = end as u32;
         if end == self.bytes.len() && self.deleted().next().is_none() {
             *self = Queue::default();
@@ -126,11 +126,11 @@ impl Queue {
     /// The same rows and pending changes, in a map.
     #[cold]
     pub(super) fn to_sorted(&self, cx: &Context<'_>, prefix: &[u8]) -> Result<Sorted<Key>> {
-        let mut sorted = Sorted::new(Key::from_slice(prefix), true);
+        let mut sorted = Sorted::new(Key::from(prefix), true);
         for row in self.deleted().chain(self.rows(self.head)) {
             match row.is_committed {
                 true => sorted.adopt(row.key, row.value.to_vec().into())?,
-                false => sorted.insert(row.key, Key::from_slice(row.value)),
+                false => sorted.insert(row.key, Key::from(row.value)),
             }
         }
         self.deleted().try_for_each(|row| sorted.remove(cx, row.key).map(drop))?;

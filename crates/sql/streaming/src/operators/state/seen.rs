@@ -46,7 +46,7 @@ impl Seen {
                 let stored = if self.has_all { None } else { cx.stored(&[&self.prefix, key].concat())? };
                 let present = stored.map(Tally::decode).transpose()?.map_or(0, |tally| tally.present());
                 self.key_bytes += key.len();
-                place.insert((Key::from_slice(key), present)).into_mut()
+                place.insert((Key::from(key), present)).into_mut()
             }
         };
         let fresh = takers & !*present;

@@ -39,7 +39,7 @@ impl Stored for Key {
     }
 
     fn decode(bytes: Bytes) -> Result<Self> {
-        Ok(Key::from_slice(&bytes))
+        Ok(Key::from(&bytes[..]))
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Sorted<V> {
 /// What a step has done to a map.
 #[derive(Default)]
 struct Step {
-    changed: SmallVec<[Key; 1]>,
+    changed: SmallVec<Key, 1>,
     /// The committed rows that it deletes.
     removed: SmallMap<()>,
 }
@@ -91,7 +91,7 @@ impl<V: Stored> Sorted<V> {
         self.fetch(cx, key)?;
         let Some(entry) = self.live.get_mut(key) else { return Ok(None) };
         if !std::mem::replace(&mut entry.is_changed, true) {
-            self.step.get_or_insert_default().changed.push(Key::from_slice(key));
+            self.step.get_or_insert_default().changed.push(Key::from(key));
         }
         Ok(Some(&mut entry.value))
     }
@@ -99,7 +99,7 @@ impl<V: Stored> Sorted<V> {
     /// Adds a value under a key that is absent.
     pub(crate) fn insert(&mut self, key: &[u8], value: V) {
         let step = self.step.get_or_insert_default();
-        step.changed.push(Key::from_slice(key));
+        step.changed.push(Key::from(key));
         self.live
             .insert(key, Entry { value, size: 0, is_committed: step.removed.remove(key).is_some(), is_changed: true });
     }
@@ -221,7 +221,7 @@ impl<V: Stored> Sorted<V> {
     #[inline]
     fn reach(&mut self, cx: &Context<'_>, from: &[u8]) -> Result<()> {
         match &self.unread {
-            Some(unread) => self.read_on(cx, from, Key::from_slice(unread)),
+            Some(unread) => self.read_on(cx, from, unread.clone()),
             None => Ok(()),
         }
     }
@@ -229,7 +229,7 @@ impl<V: Stored> Sorted<V> {
     fn read_on(&mut self, cx: &Context<'_>, from: &[u8], mut end: Key) -> Result<()> {
         let is_contiguous = *from <= end[..];
         if !is_contiguous {
-            end = Key::from_slice(from);
+            end = Key::from(from);
         }
         while self.live.seek(from).is_none_or(|(key, _)| *key >= end) {
             let next = self.read(cx, &end, PAGE)?;
@@ -245,7 +245,7 @@ impl<V: Stored> Sorted<V> {
     /// Reads a page of committed rows. Returns where the next begins.
     fn read(&mut self, cx: &Context<'_>, from: &[u8], limit: usize) -> Result<Option<Key>> {
         let (page, head) = (cx.scan(&self.prefix, &self.row(from), limit)?, self.prefix.len());
-        let mut next = page.last().filter(|_| page.len() == limit).map(|(row, _)| Key::from_slice(&row[head..]));
+        let mut next = page.last().filter(|_| page.len() == limit).map(|(row, _)| Key::from(&row[head..]));
         if let Some(next) = &mut next {
             next.push(0);
         }
@@ -278,8 +278,8 @@ impl<V: Stored> Sorted<V> {
 
     fn row(&self, key: &[u8]) -> RowKey {
         let mut row = RowKey::with_capacity(self.prefix.len() + key.len());
-        row.extend_from_slice(&self.prefix);
-        row.extend_from_slice(key);
+        row.extend_from_slice_copy(&self.prefix);
+        row.extend_from_slice_copy(key);
         row
     }
 }

@@ -195,7 +195,7 @@ impl Sets {
 
 fn prefix(place: &Place, id: &[u8]) -> Key {
     let mut prefix = place.prefix(&[SETS]);
-    prefix.extend_from_slice(id);
+    prefix.extend_from_slice_copy(id);
     prefix
 }
 

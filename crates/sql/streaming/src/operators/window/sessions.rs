@@ -58,7 +58,7 @@ fn session_of<'a>(
 ) -> Result<Option<&'a mut Pane>> {
     let time = zone.local(checked_time(change.time)?);
     let earlier = sessions.through(cx, &time_key(time + gap))?.rev().map(|session| (session.start, session.end));
-    let mut touched = SmallVec::<[Span; 2]>::new();
+    let mut touched = SmallVec::<Span, 2>::new();
     let (start, end) = merge_sessions((time, time + gap), earlier, |session| touched.push(session));
     if zone.last_before(end) <= change.watermark.0 {
         cx.count_late();

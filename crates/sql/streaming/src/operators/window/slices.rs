@@ -141,7 +141,7 @@ impl RowOperator for Slices {
         let Panes { panes, sets } = self.keys.entry(&(), cx, change.scope, &[])?;
         let (mut id, mut merged) = (time_key(end), None::<Key>);
         match self.slicing {
-            Slicing::Attached(..) => id.extend_from_slice(&time_key(start)),
+            Slicing::Attached(..) => id.extend_from_slice_copy(&time_key(start)),
             Slicing::Assigned(grid, _) if grid.is_cumulating() && self.zone.last_before(end) <= cx.watermark().0 => {
                 sets.forget_fold();
                 merged = panes.seek(cx, &id)?.filter(|(_, pane)| pane.start <= start).map(|(key, _)| key.clone());

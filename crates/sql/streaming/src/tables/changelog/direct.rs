@@ -216,7 +216,7 @@ impl RowOperator for Captured {
         };
         self.layout.locate(change.row, &mut self.address);
         let (scope, time) = (change.scope, change.time.max(self.earliest_version(cx, change.scope)?));
-        let sub = SmallVec::<[u8; 16]>::from_slice(self.address.sub_key());
+        let sub = SmallVec::<u8, 16>::from(self.address.sub_key());
         let stored = self.find(change, cx)?.map(|bytes| self.decode(&bytes, out)).transpose()?;
         match (change.kind, stored) {
             (Kind::Delete, Some((old, count))) => {

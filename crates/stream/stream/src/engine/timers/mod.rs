@@ -64,7 +64,7 @@ impl Timer {
 
     /// With only the start of a row, it is a position among timers.
     fn at(domain: TimeDomain, time: Timestamp, row: &[u8]) -> Timer {
-        Timer { domain, time, row: Ordered(RowKey::from_slice(row)) }
+        Timer { domain, time, row: Ordered(RowKey::from(row)) }
     }
 
     fn is_unkeyed(&self) -> bool {
@@ -197,7 +197,7 @@ impl Timers {
         sub[1..].copy_from_slice(&time.0.to_be_bytes());
         let mut row = rows::key(Table::Timer, self.id, scope, &sub);
         if !tag.is_empty() {
-            row.extend_from_slice(tag);
+            row.extend_from_slice_copy(tag);
         }
         Timer { domain, time, row: Ordered(row) }
     }

@@ -111,7 +111,7 @@ fn raft_append_answer() {
                 input,
                 "the encoding is canonical"
             );
-            format!("{answer}")
+            format!("{answer:?}")
         }
         Err(error) => refused(&error),
     });

@@ -83,11 +83,7 @@ pub(super) async fn step(
     let from = cursor.as_deref().and_then(<[u8]>::first_chunk).map_or(first, |slot| u16::from_be_bytes(*slot));
     let cursor = cursor.filter(|cursor| cursor.len() > 2).map(|cursor| cursor.slice(..cursor.len() - 1));
     let found = node.directory.view().ranges_in(SlotRange::new(from, last)).first().copied();
-    let (range, mut slots) = found.ok_or_else(|| Error::new(Code::NotReady, "this peer knows no partitions yet"))?;
-    // Released peers take only whole partitions.
-    if cursor.is_some() {
-        slots.first = range.slots().first.max(Slot(first));
-    }
+    let (range, slots) = found.ok_or_else(|| Error::new(Code::NotReady, "this peer knows no partitions yet"))?;
     let (partition, router) = (range.id, &node.router);
     let no_leader =
         || Error::new(Code::NoLeader, "no leader is known at the moment").at(format!("partition {partition}"));
@@ -111,7 +107,7 @@ pub(super) async fn step(
             Code::NoSuchTask | Code::TaskNotCarried => {
                 Error::new(Code::ProtocolMismatch, "a partition's leader has no SQL")
                     .at(format!("peer {}", node.directory.name_of(leader)))
-                    .remedy("upgrade it, or build it with the feature sql")
+                    .remedy("build it with the feature sql")
             }
             // The leader is busy with other queries' steps.
             Code::Overloaded => Error { code: Code::DeadlineExceeded, ..error },

@@ -71,7 +71,7 @@ fn check_all(all: &mut [v1::FunctionDeclaration], compiled: &Functions) -> Resul
         .try_for_each(|it| check(it).map_err(|error| coded(error.at(format!("function {:.128}", it.name)).into())))
 }
 
-/// A function that only a later release can read is left out.
+/// A function whose declaration cannot be read is left out.
 pub(crate) fn of_apps(view: &MetaView) -> AppFunctions {
     let mut all = AppFunctions::default();
     for (owner, app) in view.extensions.apps.all() {

@@ -9,7 +9,6 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::Backoff;
 use keystead_meta::catalog;
-use keystead_meta::pipelines::CONVERSIONS_VERSION;
 use keystead_node::{GridService, Node, Ports};
 use keystead_runtime::{PipelineService, PipelineState, Push, Restore, cancel_warning};
 use keystead_sql::data::{Column, Row};
@@ -73,18 +72,8 @@ fn has_query_finished(node: &Node, name: &str) -> Result<bool> {
     })
 }
 
-/// Makes a change that needs a format version.
 pub(super) async fn change_metadata(node: &Node, plan: keystead_runtime::PlanChange<'_>) -> Result<()> {
-    /// A member that has just started needs a moment to report its version.
-    const REPORT_WAIT: Duration = Duration::from_secs(3);
-    let until = Instant::now() + REPORT_WAIT;
-    loop {
-        match node.meta_store.change(|view| Ok(((), plan(view)?))).await {
-            Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {}
-            changed => return changed.map_err(|error| node.router.for_clients(error)),
-        }
-        clock::sleep(Duration::from_millis(20)).await;
-    }
+    node.meta_store.change(|view| Ok(((), plan(view)?))).await.map_err(|error| node.router.for_clients(error))
 }
 
 impl PeerHost {
@@ -252,10 +241,6 @@ impl Host for PeerHost {
 
     async fn saved(&self, savepoint: &str) -> session::Result<Option<Metadata>> {
         self.call(|node| async move { node.pipelines.savepoint_metadata(savepoint).await.map(Some) }).await
-    }
-
-    fn has_older_peers(&self) -> bool {
-        self.node().is_ok_and(|node| node.directory.view().has_member_before(CONVERSIONS_VERSION))
     }
 
     fn job_arguments(&self, name: &str) -> Option<serde_json::Value> {

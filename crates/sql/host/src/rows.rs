@@ -1,6 +1,6 @@
 //! Reads and writes the rows of SQL's tables. The router stamps and retries each write, so none is repeated here.
 
-use super::host::{PeerHost, RETRY_FOR, change_metadata};
+use super::host::{PeerHost, RETRY_FOR};
 use crate::step::map_codec;
 use crate::{entries, push, watches};
 use bytes::Bytes;
@@ -13,7 +13,6 @@ use keystead_base::types::{
 };
 use keystead_index::Search;
 use keystead_meta::MetaView;
-use keystead_meta::pipelines::{TABLES_VERSION, activate};
 use keystead_node::{GridService, Node};
 use keystead_runtime::value_codec;
 use keystead_sql::session::Source;
@@ -54,18 +53,10 @@ pub(super) fn unexpected() -> Error {
 }
 
 pub(super) async fn act<T: DeserializeOwned>(node: &Node, map: &str, action: Action) -> Result<T> {
-    require_version(node).await?;
     match execute(node, Operation::Table(TableOp { map: map.to_owned(), action })).await? {
         ReplyBody::Task(reply) => msgpack::from_slice(&reply.data).map_err(|_| unexpected()),
         _ => Err(unexpected()),
     }
-}
-
-pub(super) async fn require_version(node: &Node) -> Result<()> {
-    if node.directory.view().active_version() >= TABLES_VERSION {
-        return Ok(());
-    }
-    Box::pin(change_metadata(node, &|view| activate(view, TABLES_VERSION))).await
 }
 
 pub(super) fn descriptor<'a>(view: &'a MetaView, map: &str) -> Result<&'a MapDescriptor> {
@@ -123,12 +114,6 @@ pub(super) fn divide(
 /// Writes a request in one batch. `CrossSlot` means that its partition has been split, and that nothing is written.
 async fn change_some(node: &Node, map: &str, all: &[table::Change], request: Vec<usize>) -> Result<Vec<usize>> {
     let changes: Vec<table::Change> = request.iter().map(|at| all[*at].clone()).collect();
-    // Peers of 0.1.1 take these too, but a router would divide them after a split.
-    let is_put = |change: &table::Change| change.condition == Condition::Always && change.value.is_some();
-    if node.directory.view().partition_table().is_none() && changes.iter().all(is_put) {
-        let entries = changes.into_iter().filter_map(|change| Some((change.key, change.value?))).collect();
-        return execute(node, Op::PutMany { map: map.to_owned(), entries }.into()).await.map(|_| Vec::new());
-    }
     let slot = slot_in(descriptor(&node.directory.view(), map)?, &changes[0].key);
     let failed: Vec<u64> = act(node, map, Action::Change(slot, changes)).await?;
     failed.into_iter().map(|at| request.get(at as usize).copied().ok_or_else(unexpected)).collect()
@@ -205,12 +190,6 @@ pub(super) fn version_of(StoredValue { revision, value, .. }: StoredValue) -> Re
         );
     }
     Ok(Version { revision, codec: map_codec(value.codec), value: value.data })
-}
-
-/// A member that has just started has not reported its version, but none is older than the active one.
-fn has_transactions(node: &Node) -> bool {
-    let view = node.directory.view();
-    view.active_version() >= TABLES_VERSION || !view.has_member_before(TABLES_VERSION)
 }
 
 pub(super) fn entry_of(key: Bytes, value: Value) -> Entry {
@@ -377,8 +356,8 @@ impl Store for PeerHost {
         self.lowered(|node| async move { push::push(&node, map, codec, batch).await }).await
     }
 
-    fn begin(&self) -> Option<Arc<dyn Transaction>> {
-        self.node().map_or(true, |node| has_transactions(&node)).then(|| crate::transaction::begin(self.clone()))
+    fn begin(&self) -> Arc<dyn Transaction> {
+        crate::transaction::begin(self.clone())
     }
 
     async fn change_all(
@@ -391,13 +370,12 @@ impl Store for PeerHost {
     ) -> keystead_stream::Result<bool> {
         let mut reservation = reserved.take().and_then(|it| Some(*it.locks.downcast::<Reservation>().ok()?));
         let is_blind = changes.iter().all(|change| change.expected == Expected::Any);
-        let node = self.lowered(|node| async { Ok(node) }).await?;
         let divided = self.lowered(|node| {
             let changes = changes.clone();
             async move { divide(&node, map, codec, changes) }
         });
         let (divided, requests) = divided.await?;
-        let needs_no_locks = changes.len() <= 1 || is_blind && (requests.len() == 1 || !has_transactions(&node));
+        let needs_no_locks = changes.len() <= 1 || is_blind && requests.len() == 1;
         if needs_no_locks && reservation.is_none() {
             let whole = match (shard, &requests[..]) {
                 (Some(shard), _) => return self.append(map, codec, shard, changes).await.map(|()| true),

@@ -3,7 +3,7 @@
 use super::host::{PeerHost, change_metadata, unless_absent};
 use crate::errors::of_statement;
 use crate::functions;
-use crate::rows::{REQUEST_ROWS, act, execute, require_version};
+use crate::rows::{REQUEST_ROWS, act, execute};
 use keystead_base::error::{Code, Error};
 use keystead_base::types::table::{Action, shard_beside};
 use keystead_base::types::{MapOptions, MapSpec, Op, ReplyBody, SLOTS, Slot, redis};
@@ -92,11 +92,7 @@ impl Store for PeerHost {
             let rows = changes.iter().map(|(name, old, new)| catalog::replace(view, name, *old, *new));
             Ok(rows.collect::<Result<Vec<_>, Error>>()?.concat())
         };
-        self.call(|node| async move {
-            require_version(&node).await?;
-            change_metadata(&node, replace).await
-        })
-        .await
+        self.call(|node| async move { change_metadata(&node, replace).await }).await
     }
 
     async fn create_map(&self, map: &str, formats: (KeyFormat, MapCodec)) -> session::Result<()> {
@@ -120,11 +116,7 @@ impl Store for PeerHost {
             changes.extend(map);
             Ok(changes)
         };
-        self.call(|node| async move {
-            require_version(&node).await?;
-            change_metadata(&node, create).await
-        })
-        .await
+        self.call(|node| async move { change_metadata(&node, create).await }).await
     }
 
     async fn mirror(&self, map: &str, stream: &str) -> session::Result<()> {

@@ -7,6 +7,7 @@ pub mod batch;
 pub mod dataflow;
 #[doc(hidden)]
 pub mod evolution;
+pub mod migrate;
 #[doc(hidden)]
 pub mod operators;
 pub mod plan;

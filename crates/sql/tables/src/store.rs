@@ -188,8 +188,8 @@ pub trait Store: RowStore {
     /// The same after the copy has caught up.
     async fn metadata_version(&self) -> Result<u64>;
 
-    /// A new transaction, unless a member runs 0.1.1.
-    fn begin(&self) -> Option<Arc<dyn Transaction>>;
+    /// A new transaction.
+    fn begin(&self) -> Arc<dyn Transaction>;
 
     /// Makes all changes at one moment, or none if a condition fails. With a shard, it appends their values.
     /// It takes what is `reserved`, and may put a new reservation there after a failure.

@@ -37,8 +37,8 @@ pub trait Session: Send + 'static {
     /// Unless the session's names may mean something else than in other sessions.
     fn direct(&self) -> Option<&Direct>;
 
-    /// Has the following statements run in a new transaction, unless the grid has none.
-    fn begin(&mut self) -> Option<Arc<dyn keystead_sql_tables::Transaction>>;
+    /// Has the following statements run in a new transaction.
+    fn begin(&mut self) -> Result<Arc<dyn keystead_sql_tables::Transaction>>;
 
     /// Has them run by themselves again.
     fn end(&mut self);

@@ -13,7 +13,6 @@ use std::sync::Arc;
 /// The warning of a `ROLLBACK` that cannot undo everything.
 pub const PARTLY_UNDONE: &str =
     "definitions, jobs, writes to other systems and rows that were committed early are not rolled back";
-const NO_TRANSACTIONS: &str = "a peer still runs 0.1.1, so each statement takes effect by itself";
 
 const MAX_SAVEPOINTS: usize = 1_024;
 /// As in Postgres, the rest of a savepoint's name does not count.
@@ -93,7 +92,7 @@ impl Transaction {
         self.has_read |= is_query && self.is_open();
         if self.settings.wants_snapshot() {
             if !self.is_open() && self.rows.is_none() {
-                self.rows = session.begin();
+                self.rows = Some(session.begin()?);
             }
             self.rows.iter().for_each(|rows| rows.use_snapshot());
         }
@@ -135,26 +134,25 @@ impl Transaction {
     }
 
     pub(super) fn begin(&mut self, modes: Modes, session: &mut dyn Session, writer: &mut Writer) -> Result<()> {
-        self.open(session);
+        self.open(session)?;
         let was_read_only = self.settings.is_read_only();
         self.set(modes, false, writer)?;
         self.began_read_only |= !was_read_only && modes.is_read_only == Some(true);
         Ok(())
     }
 
-    fn open(&mut self, session: &mut dyn Session) {
+    fn open(&mut self, session: &mut dyn Session) -> Result<()> {
         if !self.is_open() {
-            self.rows = session.begin();
+            self.rows = Some(session.begin()?);
             self.mark(None);
         }
+        Ok(())
     }
 
     pub(super) fn set(&mut self, modes: Modes, is_default: bool, writer: &mut Writer) -> Result<()> {
         let (isolation, read_only) =
             if is_default { (DEFAULT_ISOLATION, DEFAULT_READ_ONLY) } else { (ISOLATION, READ_ONLY) };
-        if modes.wants_snapshot() && self.is_open() && !self.is_buffered() {
-            writer.notice("WARNING", NO_TRANSACTIONS.to_owned())?;
-        } else if modes.wants_snapshot() && self.has_read && !self.settings.wants_snapshot() {
+        if modes.wants_snapshot() && self.has_read && !self.settings.wants_snapshot() {
             writer.notice("WARNING", "the isolation level applies only to the following statements".to_owned())?;
         }
         modes.isolation.into_iter().try_for_each(|level| self.settings.set(isolation, Some(level), false))?;
@@ -206,7 +204,7 @@ impl Transaction {
             drop(self.take_rows(session))
         }
         if is_chained {
-            self.open(session);
+            self.open(session)?;
             self.began_read_only = began_read_only;
             self.settings.set(ISOLATION, Some(&level), false)?;
             self.set(chained, false, writer)?;
@@ -260,7 +258,7 @@ impl Transaction {
         let Mark { position, permanent, settings, .. } = &self.marks[at];
         (self.settings, self.has_failed) = (settings.clone(), false);
         if !self.rows.iter().all(|rows| rows.roll_back_to(*position)) || self.permanent > *permanent {
-            writer.notice("WARNING", if self.is_buffered() { PARTLY_UNDONE } else { NO_TRANSACTIONS }.to_owned())?;
+            writer.notice("WARNING", PARTLY_UNDONE.to_owned())?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! A map or a state as a DataFusion table.
 
-use crate::data::{Column, SqlType, Value, arrow};
+use crate::data::{Column, Value, arrow};
 use crate::expr::{Expr, RowEvaluator, from_datafusion};
 use crate::functions::Functions;
 use crate::session::{Entry, Error, Guard, Result, Shared, Source};
@@ -98,13 +98,9 @@ impl GridTable {
         self.sent(&unnormalize_col(filter.clone()), &schema)
     }
 
-    /// An expression in the form that the partitions get, if they can all evaluate it.
+    /// An expression in the form that the partitions get, if they can evaluate it.
     pub(super) fn sent(&self, expr: &df::Expr, schema: &DFSchema) -> Option<Expr> {
-        let expr = from_datafusion(expr, schema, &self.functions).ok().filter(can_send);
-        let types = schema.fields().iter().map(|field| SqlType::from_arrow(field.data_type()).unwrap_or(SqlType::Null));
-        expr.filter(|expr| {
-            !self.host.has_older_peers() || self.functions.suits_older_peers(expr, &Vec::from_iter(types))
-        })
+        from_datafusion(expr, schema, &self.functions).ok().filter(can_send)
     }
 
     /// The filters of a scan, which are those that this table accepted.

@@ -144,13 +144,16 @@ fn a_source_never_filters_or_routes_by_a_volatile_value() {
 
 #[test]
 fn a_stored_plan_of_format_1_runs_with_the_same_uids() {
-    let plan: Plan = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
+    let stored: Plan = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
+    let plan = keystead_sql_streaming::migrate::plan(stored.clone()).unwrap();
     assert_eq!(uids(&plan), ["scan-t", "window-1", "group-1", RESULT]);
     let rows = testing::apply(testing::run(&plan, &Functions::new(), Setup::batched()).unwrap());
     assert_eq!(rows, [[Value::Text("k1".into()), Value::Decimal(45)]]);
-    let stored: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
-    assert_eq!(serde_json::to_value(&plan).unwrap(), stored);
-    assert!(build(&Plan { format: 3, ..plan }, &Functions::new()).is_err());
+    let text: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
+    assert_eq!(serde_json::to_value(&stored).unwrap(), text);
+    let later = Plan { format: crate::plan::FORMAT + 1, ..plan };
+    assert!(build(&later, &Functions::new()).is_err());
+    assert_eq!(keystead_sql_streaming::migrate::plan(later), None);
 }
 
 #[test]

@@ -85,7 +85,7 @@ pub fn plan(
     if let Statement::Explain(explained) = statement {
         return plan(explained, catalog, settings, functions, parameters);
     }
-    let attempt = |follows_clock, is_second_try| -> Result<Plan> {
+    let attempt = |is_second_try| -> Result<Plan> {
         let functions = &functions.in_zone(settings.zone());
         let environment = Environment::streaming(functions, settings.has_first_rules);
         let no_tables = Tables::new();
@@ -93,7 +93,7 @@ pub fn plan(
         let mut graph = Graph::new(functions, settings.has_first_rules);
         graph.frames.clone_from(&settings.frames);
         graph.is_second_try = is_second_try;
-        graph.follows_clock = follows_clock;
+        graph.follows_clock = settings.follows_clock;
         let first = match statement {
             Statement::Query(query) => collect(query, None, &mut resolver, &mut graph, parameters)?,
             Statement::Create(Create { definition: Definition::MaterializedView { columns, query }, .. }) => {
@@ -112,13 +112,8 @@ pub fn plan(
         Ok(plan)
     };
     on_large_stack(|| {
-        attempt(settings.follows_clock, false).or_else(|error| {
-            // A view that 0.1.1 accepts keeps its meaning: the caller plans it again without following the clock.
-            let is_released = settings.follows_clock
-                && attempt(false, false)
-                    .is_ok_and(|plan| crate::tables::upgrades::new_query_form(&plan.nodes).is_none());
-            let may_help = error.kind() == keystead_stream::ErrorKind::Invalid && !is_released;
-            if may_help { attempt(settings.follows_clock, true) } else { Err(error) }
+        attempt(false).or_else(|error| {
+            if error.kind() == keystead_stream::ErrorKind::Invalid { attempt(true) } else { Err(error) }
         })
     })
 }

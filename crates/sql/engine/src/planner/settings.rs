@@ -1,15 +1,15 @@
 //! The settings of `SET` that affect plans.
 
 use super::changelogs;
-use crate::plan::{Frame, Node, Op, Plan, Scan};
+use crate::plan::{FORMAT, Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
 use crate::tables::writers::Writers;
-use crate::tables::{changelog, upgrades};
+use crate::tables::{Table, changelog};
 use keystead_sql_streaming::plan::zones;
 use keystead_stream::Result;
 use keystead_stream::engine::ErrorPolicy;
 use keystead_stream::engine::windows::Zone;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const STATE_TTL: &str = "table.exec.state.ttl";
 const IDLE_TIMEOUT: &str = "table.exec.source.idle-timeout";
@@ -18,6 +18,10 @@ pub(crate) const ON_ERROR: &str = "pipeline.on-error";
 const NAME: &str = "pipeline.name";
 const TIME_ZONE: &str = "table.local-time-zone";
 const MODE: &str = "execution.runtime-mode";
+
+/// For each place of a table's JSON format: the options that ignore errors, and that read arrays.
+const ARRAY_OPTIONS: [(&str, &str); 2] =
+    [("json.ignore-parse-errors", "json.read-arrays"), ("value.json.ignore-parse-errors", "value.json.read-arrays")];
 
 /// The prefixes of Flink's settings that tune its runtime and change no result. Pasted scripts have them.
 const IGNORED: [&str; 14] = [
@@ -50,8 +54,8 @@ pub struct Settings {
     written: BTreeMap<&'static str, String>,
     /// The chains of `OVER` frames in a saved plan.
     pub(super) frames: Vec<Vec<Frame>>,
-    /// Whether tables that ignore errors skip JSON arrays, as in the plans of 0.1.1.
-    skips_arrays: bool,
+    /// The tables that skip JSON arrays in a saved plan, each with the option that says so.
+    skipping_arrays: BTreeSet<(String, &'static str)>,
     pub(crate) writers: Writers,
     /// Whether queries are planned as in 0.1.1, wrong results included.
     pub(crate) has_first_rules: bool,
@@ -60,14 +64,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Leaves out what peers of 0.1.1 would ignore, so that a job has one result whichever peer runs it.
-    pub(crate) fn suit_older_peers(&mut self) {
-        (self.skips_arrays, self.writers.seed) = (true, None);
-    }
-
     /// Makes the choices that a saved plan made, so that its state fits.
     pub(crate) fn follow(&mut self, saved: &Plan) {
-        self.skips_arrays = upgrades::has_array_options(&saved.nodes).map_or(self.skips_arrays, |has| !has);
         self.writers.follow(saved);
         let is_marked = |scan: &Scan| changelog::is_marked(&scan.table) && changelog::is_captured(&scan.table);
         let has_marks = saved.nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if is_marked(scan)));
@@ -77,6 +75,13 @@ impl Settings {
                 Op::Over(over) => chain.push(over.frame),
                 Op::Calc { .. } => {}
                 Op::Scan(Scan { table, .. }) => {
+                    for (ignores_errors, reads_arrays) in ARRAY_OPTIONS {
+                        let is =
+                            |option, value| table.options.get(option).is_some_and(|it| it.eq_ignore_ascii_case(value));
+                        if is(ignores_errors, "true") && is(reads_arrays, "false") {
+                            self.skipping_arrays.insert((table.name.clone(), reads_arrays));
+                        }
+                    }
                     if changelog::is_captured(table) && !has_marks {
                         self.written.entry(CDC_DUPLICATES).or_insert_with(|| "false".to_owned());
                     }
@@ -167,8 +172,8 @@ impl Settings {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         for node in &mut nodes {
             zones::tidy(&mut node.op);
-            if let (Op::Scan(Scan { table, .. }), false) = (&mut node.op, self.skips_arrays) {
-                upgrades::add_array_option(table);
+            if let Op::Scan(Scan { table, .. }) = &mut node.op {
+                self.keep_skipping_arrays(table);
             }
             if let (Op::Scan(scan @ Scan { watermark: Some(_), .. }), Some(ms)) = (&mut node.op, idle_ms) {
                 scan.table.options.entry("scan.watermark.idle-timeout".to_owned()).or_insert(format!("{ms} ms"));
@@ -176,7 +181,17 @@ impl Settings {
         }
         nodes = changelogs::normalize(nodes, self.written.get(CDC_DUPLICATES).is_none_or(|is_on| is_on == "true"));
         self.writers.assign(&mut nodes);
-        Plan { format: upgrades::format(&nodes), nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
+        Plan { format: FORMAT, nodes, state_ttl_ms: self.state_ttl_ms, on_error: self.on_error }
+    }
+
+    /// Reading arrays would change the numbers of a saved job's events, by which a replay drops duplicates.
+    fn keep_skipping_arrays(&self, table: &mut Table) {
+        for (ignores_errors, reads_arrays) in ARRAY_OPTIONS {
+            let is_lenient = table.options.get(ignores_errors).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+            if is_lenient && self.skipping_arrays.contains(&(table.name.clone(), reads_arrays)) {
+                table.options.entry(reads_arrays.to_owned()).or_insert_with(|| "false".to_owned());
+            }
+        }
     }
 
     /// The settings and their values.

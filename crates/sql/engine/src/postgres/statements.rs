@@ -49,8 +49,8 @@ impl server::Session for Context {
         self.session.drop_temporary();
     }
 
-    fn begin(&mut self) -> Option<Arc<dyn Transaction>> {
-        self.session.begin()
+    fn begin(&mut self) -> Result<Arc<dyn Transaction>> {
+        Ok(self.session.begin()?)
     }
 
     fn end(&mut self) {

@@ -101,13 +101,10 @@ impl Session {
     }
 
     /// The session that plans a batch query's pipelines. They stop at an error, as the rest of the query does.
-    fn for_pipelines(&self) -> Result<Session> {
-        if self.shared.host.has_older_peers() {
-            return Err(super::objects::older_peers_lack("batch queries that read or write connectors' tables"));
-        }
+    fn for_pipelines(&self) -> Session {
         let mut state = self.state.clone();
         state.reset(Some(planner::ON_ERROR));
-        Ok(Session::new(self.shared.clone(), state))
+        Session::new(self.shared.clone(), state)
     }
 
     /// Plans a query for a pipeline, and checks the roles that it needs.
@@ -117,7 +114,7 @@ impl Session {
         objects: &Arc<Objects>,
         parameters: &[Parameter],
     ) -> Result<(Arc<Piped>, Arc<dyn TableProvider>)> {
-        let session = self.for_pipelines()?;
+        let session = self.for_pipelines();
         let piped =
             Arc::new(Piped::new(query, &objects.catalog, session.state.planning()?, &objects.functions, parameters)?);
         let schema = piped.schema();
@@ -263,7 +260,7 @@ impl Session {
             (objects.clone(), on_large_stack(|| Query::parse(&format!("SELECT * FROM `{FED}`")))?);
         objects.catalog.entries.insert(FED.to_owned(), Entry::Table(TableEntry::of_stored(table)));
         query.parameters = insert.query.parameters;
-        self.for_pipelines()?
+        self.for_pipelines()
             .plan(&Statement::Insert(vec![Insert { query, ..insert.clone() }]), &objects, &[])
             .map(Permitted::for_batch)
     }

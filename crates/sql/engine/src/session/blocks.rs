@@ -23,11 +23,11 @@ pub(crate) fn is_permanent(statement: &Statement, outcome: &Outcome) -> bool {
 }
 
 impl Session {
-    /// Opens a transaction, unless the grid has none.
-    pub(crate) fn begin(&mut self) -> Option<Arc<dyn Transaction>> {
-        let transaction = self.shared.host.any_store().ok()?.begin()?;
+    /// Opens a transaction, in which the following statements run.
+    pub(crate) fn begin(&mut self) -> Result<Arc<dyn Transaction>> {
+        let transaction = self.shared.host.any_store()?.begin();
         self.enter(Some(transaction.clone()));
-        Some(transaction)
+        Ok(transaction)
     }
 
     /// Has the following statements run in this transaction, or in none.
@@ -96,8 +96,7 @@ impl Block {
     pub(super) async fn run(&mut self, session: &mut Session, control: &Control) -> Result<Outcome> {
         Ok(match control {
             Control::Begin(modes) => {
-                let none = || Error::invalid("this grid has no transactions", "upgrade every peer");
-                let transaction = session.begin().ok_or_else(none)?;
+                let transaction = session.begin()?;
                 if modes.wants_snapshot() {
                     transaction.use_snapshot();
                 }

@@ -128,11 +128,6 @@ pub trait Host: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Whether a member runs 0.1.1. New plans then have nothing that it would ignore.
-    fn has_older_peers(&self) -> bool {
-        false
-    }
-
     /// The arguments of the pipeline with this name, as of the last [`Host::objects`].
     fn job_arguments(&self, _name: &str) -> Option<serde_json::Value> {
         None

@@ -6,13 +6,14 @@
 use super::engine::STACK_BYTES;
 use crate::dataflow;
 use crate::functions::Functions;
-use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan};
+use crate::plan::{Op, Plan};
 use crate::syntax::{Create, Definition, Name, Statement, quoted};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use keystead_sql_streaming::evolution::{self, Options, Output};
+use keystead_sql_streaming::migrate;
 use keystead_stream::engine::savepoint::{Mapping, Metadata};
 use keystead_stream::engine::{Factory, contain};
 use keystead_stream::{Error, ErrorKind, Result};
@@ -98,12 +99,19 @@ pub(super) fn plan_of(arguments: &Json) -> Result<Plan> {
     let unpack = || {
         let (deflated, mut packed) = (BASE64_STANDARD.decode(arguments.get(PLAN)?.as_str()?).ok()?, Vec::new());
         DeflateDecoder::new(&deflated[..]).take(MAX_PLAN_BYTES as u64).read_to_end(&mut packed).ok()?;
-        rmp_serde::from_slice(&packed).ok().filter(|plan: &Plan| (FORMAT..=EXTENDED_FORMAT).contains(&plan.format))
+        rmp_serde::from_slice(&packed).ok().and_then(migrate::plan)
     };
     unpack().ok_or_else(|| {
         Error::new(ErrorKind::Invalid, "the arguments hold no SQL plan that this peer can read")
             .with_remedy("start SQL jobs with `keystead sql`; if a newer peer planned this one, upgrade this peer")
     })
+}
+
+/// Takes over the bytes of a launched job's plan if that is the same plan, which may be stored in an earlier format.
+pub(super) fn keep_stored_form(arguments: &mut Json, plan: &Plan, launched: &Json) {
+    if plan_of(launched).is_ok_and(|stored| stored == *plan) {
+        arguments[PLAN] = launched[PLAN].clone();
+    }
 }
 
 /// The plan in a savepoint; `None` if it is another kind of pipeline's.

@@ -10,7 +10,7 @@ use crate::data::Column;
 use crate::functions::Functions;
 use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
-use crate::tables::{Table, managed, upgrades};
+use crate::tables::{Table, managed};
 use keystead_index::Definition as Index;
 use keystead_sql_streaming::plan::zones;
 use keystead_stream::ErrorKind;
@@ -43,7 +43,7 @@ pub(super) struct Stored {
     /// Every peer reads this member, also one without SQL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) indexes: Vec<Index>,
-    /// The options for the `TIMESTAMP_LTZ` columns of its table or result. Here a peer of 0.1.1 does not see them.
+    /// The options for the `TIMESTAMP_LTZ` columns of its table or result.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) zoned: BTreeMap<String, String>,
     /// The time zone of a materialized view's job, unless it is UTC.
@@ -83,11 +83,6 @@ impl Stored {
 
     fn is_managed(&self) -> bool {
         matches!(&self.entry, Entry::Table(entry) if managed::is_managed(&entry.table))
-    }
-
-    /// Whether a peer of 0.1.1 would misread a definition, or could not read the catalogue that has it.
-    pub(super) fn is_too_new(text: &str) -> bool {
-        text.contains(r#"{"multiset":"#) || Stored::decode("", text).is_ok_and(|it| lacking_in(&it.entry).is_some())
     }
 
     fn decode(name: &str, text: &str) -> Result<Stored> {
@@ -143,14 +138,6 @@ impl Objects {
     pub(super) fn definition(&self, name: &str) -> Option<&str> {
         self.definitions.get(name).map(String::as_str)
     }
-}
-
-fn lacking_in(entry: &Entry) -> Option<String> {
-    if let Entry::Table(entry) = entry { upgrades::lacking_in(&entry.table) } else { None }
-}
-
-pub(super) fn older_peers_lack(what: &str) -> Error {
-    crate::syntax::refuse(format!("a peer still runs 0.1.1, which lacks {what}"), "upgrade every peer first").into()
 }
 
 pub(super) fn keyword(kind: ObjectKind) -> String {
@@ -244,11 +231,6 @@ impl Session {
         self.shared.host.check(Role::Admin, &Resource::Grid)
     }
 
-    /// A temporary table needs this too, since its client may take it to any peer.
-    pub(super) fn check_older_peers(&self, entry: &Entry) -> Result<()> {
-        lacking_in(entry).filter(|_| self.shared.host.has_older_peers()).map_or(Ok(()), |it| Err(older_peers_lack(&it)))
-    }
-
     pub(super) async fn create(
         &mut self,
         statement: &Statement,
@@ -287,7 +269,6 @@ impl Session {
             self.check_definition(&like.text, objects.catalog.find(like)?, &objects.catalog)?;
         }
         let entry = self.define(&self.with_derived_columns(create.clone()).await?, &objects).await?;
-        self.check_older_peers(&entry)?;
         if let Entry::Table(entry) = &entry
             && is_external(&entry.table)
         {
@@ -390,18 +371,12 @@ mod tests {
     );
 
     #[test]
-    fn an_instant_leaves_the_entry_as_older_peers_know_it() {
+    fn an_instant_is_stored_beside_the_entry() {
         let text = "CREATE TABLE t (id INT, ts TIMESTAMP_LTZ(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
         let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
         let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
         let golden = [&GOLDEN[..GOLDEN.len() - 1], r#","zoned":{"zoned.ts":"true"}}"#].concat();
         assert_eq!(Stored::new(entry, None).encode(), Ok(golden));
-    }
-
-    #[test]
-    fn a_definition_that_older_peers_would_misread_shuts_them_out() {
-        assert!(!Stored::is_too_new(GOLDEN));
-        assert!(Stored::is_too_new(&GOLDEN.replace(r#""datagen""#, r#""filesystem","csv.header":"true""#)));
     }
 
     #[test]

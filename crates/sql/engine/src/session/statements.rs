@@ -12,7 +12,7 @@ use crate::data::{Column, SqlType};
 use crate::plan::{Node, Op, Plan};
 use crate::planner::{self, Parameter, Settings};
 use crate::syntax::{Grid, GridStatement, Insert, Query, Statement};
-use crate::tables::{changelog, upgrades};
+use crate::tables::changelog;
 use keystead_sql_tables::plan::Direct;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -199,14 +199,7 @@ impl Session {
         complete: &dyn Fn(&mut Plan, bool) -> Result<()>,
     ) -> Result<Permitted> {
         let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &objects.functions);
-        settings.writers.seed = Some(host.random());
-        if host.has_older_peers() {
-            if settings.zone().is_some() {
-                let cause = "a peer still runs 0.1.1, whose only time zone is UTC";
-                return Err(Error::invalid(cause, "upgrade all peers, or RESET 'table.local-time-zone'"));
-            }
-            settings.suit_older_peers();
-        }
+        settings.writers.seed = host.random();
         let saved = savepoint.and_then(|savepoint| Some((savepoint.job.as_ref()?, savepoint.options)));
         if let Some(earlier) = saved.map(|((_, plan), _)| plan).or(launched) {
             settings.follow(earlier);
@@ -220,11 +213,10 @@ impl Session {
             Ok(plan)
         };
         let has_deadlines = |plan: &Plan| plan.nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
-        settings.follows_clock = matches!(statement, Statement::Create(_))
-            && !host.has_older_peers()
-            && saved.is_none_or(|((_, plan), _)| has_deadlines(plan));
+        settings.follows_clock =
+            matches!(statement, Statement::Create(_)) && saved.is_none_or(|((_, plan), _)| has_deadlines(plan));
         let mut plan = plan_with(&settings);
-        // Some operators take no retractions. 0.1.1 accepts such views, and compares each row once.
+        // Some operators take no retractions. Such a view compares each row once, and warns of that.
         if std::mem::take(&mut settings.follows_clock) {
             plan = plan.or_else(|error| plan_with(&settings).map_err(|_| error));
         }
@@ -244,37 +236,25 @@ impl Session {
             plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
         }
         let plan = plan?;
-        let lacking = |plan: &Plan| host.has_older_peers().then(|| upgrades::lacking(&plan.nodes, functions)).flatten();
         let is_older = settings.name.as_ref().is_some_and(|name| host.may_have_first_rules(&plain(name)));
-        let (missing, older) = (lacking(&plan), launched.filter(|job| is_older && job.nodes != plan.nodes));
-        // What 0.1.1 accepts must run beside its peers, and its launch can be repeated later.
+        // A launch can be repeated.
         settings.has_first_rules = true;
-        if (missing.is_some() || older.is_some())
+        if let Some(job) = launched.filter(|job| is_older && job.nodes != plan.nodes)
             && let Ok(first) = plan_with(&settings)
-            && lacking(&first).is_none()
-            && (missing.is_some() || older.is_some_and(|job| job.nodes == first.nodes))
+            && job.nodes == first.nodes
         {
             let mut first = host.permit(first, |table| objects.is_stored(table))?;
             first.is_downgraded = true;
             return Ok(first);
-        } else if let Some(form) = missing {
-            return Err(super::objects::older_peers_lack(&form));
         }
         host.permit(plan, |table| objects.is_stored(table))
     }
 
-    /// What a job does as 0.1.1 does, because a member has not been upgraded, and where its retractions may not match.
+    /// Where a job lacks corrections, and where its retractions may not match.
     pub(super) fn plan_warnings(&self, plan: &Permitted, nodes: &[Node]) -> Vec<String> {
-        let shortcomings = upgrades::shortcomings(nodes).into_iter().filter(|_| self.shared.host.has_older_peers());
-        shortcomings
-            .map(|what| format!("a peer still runs 0.1.1, so this job {what}, even after the upgrade"))
-            .chain(plan.is_downgraded.then(|| {
-                format!(
-                    "this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it without state once all peers are upgraded"
-                )
-            }))
-            .chain(nodes.iter().filter_map(|node| changelog::warning(&node.op)))
-            .collect()
+        let downgraded = format!("this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it without state");
+        let retractions = nodes.iter().filter_map(|node| changelog::warning(&node.op));
+        plan.is_downgraded.then_some(downgraded).into_iter().chain(retractions).collect()
     }
 
     pub(crate) fn drop_temporary(&mut self) {

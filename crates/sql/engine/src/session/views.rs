@@ -26,7 +26,7 @@ pub(super) fn job_of_view(view: &str) -> String {
     format!("view-{view}")
 }
 
-/// What has written a view's map. It is stored with the definition; views of 0.1.1 lack it.
+/// What has written a view's map. It is stored with the definition, unless that has never recorded it.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Contents {
     /// The checksum of its job's plan.

@@ -6,6 +6,6 @@ mod tests;
 #[cfg(test)]
 use keystead_sql_streaming::tables::values;
 pub use keystead_sql_streaming::tables::{Capabilities, MapFormat, Table, capabilities, check, probe, read_json};
-pub(crate) use keystead_sql_streaming::tables::{DISTRIBUTION, changelog, holds_secret, managed, upgrades, writers};
+pub(crate) use keystead_sql_streaming::tables::{DISTRIBUTION, changelog, holds_secret, managed, writers};
 #[doc(hidden)]
 pub use keystead_sql_streaming::tables::{derived, probe_with, secrets};

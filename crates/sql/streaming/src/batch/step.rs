@@ -79,8 +79,10 @@ impl Step {
     /// A step of the fragment that the coordinating peer sent.
     pub fn decode(fragment: &[u8], functions: &Functions) -> Result<Step> {
         let fragment = serde_json::from_slice(fragment).ok().filter(|fragment: &Fragment| fragment.format == FORMAT);
-        let unknown =
-            || Error::new(ErrorKind::Invalid, "a peer cannot read the query").with_remedy("upgrade every peer");
+        let unknown = || {
+            Error::new(ErrorKind::Invalid, "a peer cannot read the query")
+                .with_remedy("run the same release on every peer")
+        };
         Step::new(&fragment.ok_or_else(unknown)?, functions)
     }
 

@@ -15,7 +15,7 @@ use crate::data::{Column, SqlType};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::operators::{self, Built};
-use crate::plan::{EXTENDED_FORMAT, FORMAT, Op, Plan, Scan};
+use crate::plan::{FORMAT, Op, Plan, Scan};
 use crate::tables;
 use crate::tables::{cdc, changelog, managed};
 use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
@@ -89,9 +89,9 @@ fn invalid(cause: impl Into<String>) -> Error {
 }
 
 fn check(plan: &Plan) -> Result<()> {
-    if !(FORMAT..=EXTENDED_FORMAT).contains(&plan.format) {
-        let cause = format!("the plan has format {}, and this version runs those up to {EXTENDED_FORMAT}", plan.format);
-        return Err(invalid(cause).with_remedy("upgrade this peer"));
+    if plan.format != FORMAT {
+        let cause = format!("the plan has format {}, and this version runs format {FORMAT}", plan.format);
+        return Err(invalid(cause).with_remedy("plan the statement again"));
     }
     for (at, node) in plan.nodes.iter().enumerate() {
         let has_inputs = match node.op {

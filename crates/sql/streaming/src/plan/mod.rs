@@ -19,14 +19,12 @@ use keystead_stream::engine::ErrorPolicy;
 use serde::{Deserialize, Serialize};
 
 /// The version of the plan's stored form.
-pub const FORMAT: u32 = 1;
-/// The same form, with operators and options that 0.1.1 lacks. Its peers refuse this version, and so do not lead.
-pub const EXTENDED_FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 
 /// A graph of relational operators.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// [`FORMAT`], or [`EXTENDED_FORMAT`] if it needs that.
+    /// [`FORMAT`]. A stored plan goes through [`migrate::plan`](crate::migrate::plan) first.
     pub format: u32,
     /// The nodes, inputs before their consumers. A node may have several consumers.
     pub nodes: Vec<Node>,

@@ -3,7 +3,7 @@
 //! Expressions name the zone in their conversions. Event times and watermarks are never converted: a scan whose event
 //! time is a `TIMESTAMP_LTZ` names the zone in an option, and the windows behind it have their bounds in local time.
 
-use super::{LookupJoin, Node, Op, Plan, Scan};
+use super::{LookupJoin, Op, Plan, Scan};
 use crate::data::{Column, instants};
 use crate::tables::{Table, managed};
 use arrow::datatypes::DataType;
@@ -39,8 +39,7 @@ pub fn column_option(name: &str, is_nested: bool, mask: &str) -> Option<(String,
     mask.contains('1').then(|| ([managed::ZONED, name].concat(), if is_nested { mask } else { "true" }.to_owned()))
 }
 
-/// Removes and returns the options that say which columns are `TIMESTAMP_LTZ`, from a table that a peer of 0.1.1 may
-/// read. Only the planner needs them.
+/// Removes and returns the options that say which columns are `TIMESTAMP_LTZ`. Only the planner needs them.
 pub fn take_columns(table: &mut Table) -> BTreeMap<String, String> {
     let is_managed = managed::is_managed(table);
     table.options.extract_if(.., |name, _| !is_managed && name.starts_with(managed::ZONED)).collect()
@@ -57,11 +56,6 @@ pub fn tidy(op: &mut Op) {
     {
         take_columns(table);
     }
-}
-
-/// Whether some scan names a zone, which a peer of 0.1.1 would ignore.
-pub(crate) fn has_any(nodes: &[Node]) -> bool {
-    nodes.iter().any(|node| matches!(&node.op, Op::Scan(scan) if scan.table.options.contains_key(WINDOW_ZONE)))
 }
 
 /// The zone of the event time that reaches a node.

@@ -17,8 +17,6 @@ mod options;
 pub mod secrets;
 mod sink;
 mod source;
-#[doc(hidden)]
-pub mod upgrades;
 mod upserts;
 #[doc(hidden)]
 pub mod writers;

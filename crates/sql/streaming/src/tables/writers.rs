@@ -1,7 +1,7 @@
 //! Gives each insert into a map without a primary key an id. The id ends the keys of its rows, so that equal rows of
-//! other inserts have other keys. The inserts of 0.1.1 have none.
+//! other inserts have other keys. A saved insert without an id continues without one.
 
-use super::{Table, upgrades};
+use super::Table;
 use crate::dataflow::lay_out;
 use crate::evolution::{self, Options};
 use crate::functions::Functions;
@@ -19,13 +19,13 @@ pub(super) fn id(table: &Table) -> Option<&str> {
 
 /// An insert into a map without a primary key.
 #[derive(Clone, Debug)]
-pub(super) struct Writer {
+struct Writer {
     node: usize,
-    pub(super) map: String,
-    pub(super) id: Option<String>,
+    map: String,
+    id: Option<String>,
 }
 
-pub(super) fn all(nodes: &[Node]) -> impl Iterator<Item = Writer> {
+fn all(nodes: &[Node]) -> impl Iterator<Item = Writer> {
     nodes.iter().enumerate().filter_map(|(node, Node { op, .. })| match op {
         Op::Insert(table) if table.connector() == "keystead" && table.primary_key.is_empty() => {
             let map = table.option("map").unwrap_or(&table.name).to_owned();
@@ -43,17 +43,11 @@ fn set_id(node: &mut Node, id: Option<String>) {
 }
 
 /// Where the ids of one plan come from.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Writers {
-    /// The random bits of new ids; `None` if new inserts get no id.
-    pub seed: Option<u64>,
+    /// The random bits of new ids.
+    pub seed: u64,
     earlier: Vec<Writer>,
-}
-
-impl Default for Writers {
-    fn default() -> Self {
-        Writers { seed: Some(0), earlier: Vec::new() }
-    }
 }
 
 impl Writers {
@@ -62,10 +56,10 @@ impl Writers {
         self.earlier = all(&earlier.nodes).collect();
     }
 
-    fn new_id(&self, node: usize) -> Option<String> {
+    fn new_id(&self, node: usize) -> String {
         // The earlier ids are mixed in, so that none of them comes again even with the same seed.
         let input = format!("{node} {:?}", self.earlier);
-        self.seed.map(|seed| format!("{:016x}", xxh3_64_with_seed(input.as_bytes(), seed)))
+        format!("{:016x}", xxh3_64_with_seed(input.as_bytes(), self.seed))
     }
 
     /// Gives the inserts their ids.
@@ -73,7 +67,7 @@ impl Writers {
         let mut earlier = self.earlier.clone();
         for Writer { node, map, .. } in Vec::from_iter(all(nodes)) {
             let followed = earlier.iter().position(|other| other.map == map).map(|at| earlier.remove(at));
-            set_id(&mut nodes[node], followed.map_or_else(|| self.new_id(node), |other| other.id));
+            set_id(&mut nodes[node], followed.map_or_else(|| Some(self.new_id(node)), |other| other.id));
         }
     }
 
@@ -96,9 +90,8 @@ impl Writers {
             let sink = new[&node].end - 1;
             let origin = mapping.as_ref().map_or(Some(sink), |it| it.nodes[sink].as_ref().map(|origin| origin.node));
             let continued = all(&saved.nodes).find(|other| origin.is_some_and(|at| old[&other.node].contains(&at)));
-            set_id(&mut plan.nodes[node], continued.map_or_else(|| self.new_id(node), |other| other.id));
+            set_id(&mut plan.nodes[node], continued.map_or_else(|| Some(self.new_id(node)), |other| other.id));
         }
-        plan.format = upgrades::format(&plan.nodes);
         Ok(())
     }
 }

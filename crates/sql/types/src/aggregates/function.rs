@@ -24,7 +24,7 @@ pub const DECLARED: [(&str, &[&str]); 11] = [
     ("every", &[]),
 ];
 
-/// Further functions, whose names an earlier release left free for users' functions.
+/// Further functions, which give way to a user's function of the same name.
 pub const LATER: [&str; 4] = ["collect", "json_arrayagg", "json_objectagg", "percentile"];
 
 /// Precedes the name of a function that has an `ORDER BY`.

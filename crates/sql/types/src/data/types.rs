@@ -87,17 +87,6 @@ impl SqlType {
         matches!(self, SqlType::Array(_) | SqlType::Map(..) | SqlType::Row(_) | SqlType::Multiset(_))
     }
 
-    /// Whether it is or contains a `MULTISET`.
-    #[doc(hidden)]
-    pub fn has_multiset(&self) -> bool {
-        match self {
-            SqlType::Multiset(_) => true,
-            SqlType::Array(element) => element.has_multiset(),
-            SqlType::Map(key, value) => key.has_multiset() || value.has_multiset(),
-            other => other.fields().iter().any(|field| field.ty.has_multiset()),
-        }
-    }
-
     /// The fields of a `ROW`; none for another type.
     #[doc(hidden)]
     pub fn fields(&self) -> &[Column] {

@@ -80,13 +80,6 @@ impl Expr {
         }
     }
 
-    /// Whether the type of one of its constants or calls has a `MULTISET`.
-    #[doc(hidden)]
-    pub fn has_multiset(&self) -> bool {
-        self.ty(&[]).has_multiset()
-            || matches!(self, Expr::Call(_, arguments, _) if arguments.iter().any(Expr::has_multiset))
-    }
-
     /// The columns that it reads.
     pub fn columns(&self) -> BTreeSet<usize> {
         match self {

@@ -2,11 +2,9 @@
 
 use super::site::{Bound, Site};
 use super::{
-    Functions, arithmetic, clock, collections, encodings, java_regex, json, json_path, logic, math, patterns, printf,
-    strings, temporal, time_text, yields, zones,
+    arithmetic, clock, collections, encodings, json, json_path, logic, math, patterns, printf, strings, temporal,
+    time_text, zones,
 };
-use crate::data::{SqlType, Value};
-use crate::expr::Expr;
 use keystead_stream::Result;
 
 /// Checks a call's arguments and chooses its code. It runs once for each call in a query, not for each row.
@@ -28,7 +26,7 @@ pub(super) const fn function(names: &'static [&'static str], bind: Bind) -> Buil
     Builtin { names, bind, is_listed: true, yields: false }
 }
 
-/// A function whose name an earlier release left free for users' functions.
+/// A function that gives way to a user's function of the same name.
 pub(super) const fn later(names: &'static [&'static str], bind: Bind) -> Builtin {
     Builtin { names, bind, is_listed: true, yields: true }
 }
@@ -57,59 +55,6 @@ static LIBRARY: &[&[Builtin]] = &[
 
 pub(super) fn all() -> impl Iterator<Item = &'static Builtin> {
     LIBRARY.iter().copied().flatten()
-}
-
-impl Functions {
-    /// A call within the expression that peers of 0.1.1 cannot evaluate, as far as its constants tell.
-    #[doc(hidden)]
-    pub fn new_call<'a>(&self, expr: &'a Expr, input: &[SqlType]) -> Option<&'a str> {
-        let Expr::Call(name, arguments, _) = expr else { return None };
-        if is_new(name, arguments, input) && !self.is_users(name) {
-            return Some(name);
-        }
-        arguments.iter().find_map(|argument| self.new_call(argument, input))
-    }
-
-    /// Whether work that this peer could do itself may be sent to peers of 0.1.1.
-    #[doc(hidden)]
-    pub fn suits_older_peers(&self, expr: &Expr, input: &[SqlType]) -> bool {
-        self.new_call(expr, input).is_none() && !expr.has_multiset() && !has_doubtful_pattern(expr)
-    }
-}
-
-fn text(argument: &Expr) -> Option<&str> {
-    if let Value::Text(text) = argument.constant()? { Some(text) } else { None }
-}
-
-/// The arguments that are regular expressions.
-fn regexes<'a>(name: &str, arguments: &'a [Expr]) -> impl Iterator<Item = &'a Expr> {
-    arguments.iter().skip(1).take(if name == "str_to_map" { 2 } else { name.starts_with("regexp").into() })
-}
-
-/// Whether 0.1.1 may refuse a pattern or path that only the rows show.
-fn has_doubtful_pattern(expr: &Expr) -> bool {
-    let Expr::Call(name, arguments, _) = expr else { return false };
-    regexes(name, arguments).any(|pattern| text(pattern).is_none())
-        || JSON_QUERIES.contains(&name.as_str()) && arguments.get(1).and_then(text).is_none()
-        || arguments.iter().any(has_doubtful_pattern)
-}
-
-const JSON_QUERIES: [&str; 3] = ["json_exists", "json_value", "json_query"];
-
-fn is_new(name: &str, arguments: &[Expr], input: &[SqlType]) -> bool {
-    let (site, second) = (Site::new(name, arguments, input, None, false), arguments.get(1).and_then(text));
-    let is_of_postgres = super::postgres::overloads::bind(&site).is_some()
-        && all().any(|function| function.names.contains(&name) && (function.bind)(&site).is_err());
-    match (name, arguments) {
-        _ if is_of_postgres || regexes(name, arguments).filter_map(text).any(java_regex::is_new) => true,
-        ("rand", [_]) | ("rand_integer" | "is_json", [_, _]) | ("to_timestamp_ltz", [_, _, _]) => true,
-        ("to_timestamp_ltz", [_, digits]) => {
-            digits.ty(input).is_integer() && digits.constant().is_none_or(Value::is_null)
-        }
-        ("encode" | "decode", _) => second.is_some_and(|set| set.to_uppercase().starts_with("UTF-16")),
-        _ if JSON_QUERIES.contains(&name) => arguments.len() > 4 || second.is_some_and(json_path::is_new),
-        _ => name.contains(' ') || name.starts_with(zones::PREFIX) || yields(name),
-    }
 }
 
 #[cfg(test)]

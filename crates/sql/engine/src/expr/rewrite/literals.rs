@@ -24,7 +24,7 @@ pub(super) fn rewrite(expr: &mut Expr) -> Result<()> {
         Expr::TypedString(typed) => match (sql_type(&typed.data_type), typed.value.clone().into_string()) {
             (Ok(SqlType::Decimal(..)), Some(text)) if has_no_digits(&typed.data_type) => Some(exact(text.trim())?),
             (_, Some(text)) if typed.data_type == DataType::Bytea && text.starts_with("\\x") => {
-                // Without valid digits it stays the bytes of its text, which 0.1.1 accepts.
+                // Without valid digits it stays the bytes of its text, on which stored views may rely.
                 Some(postgres::read(&text, Type::BYTEA).unwrap_or_else(|_| (Value::Bytes(text.into()), SqlType::Bytes)))
             }
             (Ok(ty), Some(text)) => {

@@ -104,11 +104,6 @@ impl Graph {
             [key] if key.asc => self.convert(&key.expr, schema)?,
             _ => return Ok(None),
         };
-        // A view that 0.1.1 accepts must be planned again without these comparisons, so that it keeps its meaning.
-        let follows_clock = !self.is_second_try && self.nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
-        if !appends && follows_clock && matches!(time.ty(&self.types(input.node)), SqlType::Timestamp(_)) {
-            return Err(super::time::updating_input("OVER"));
-        }
         if let Expr::Column(time) = time {
             *input = self.timed_by(input, time);
         }

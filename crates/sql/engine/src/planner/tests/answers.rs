@@ -169,17 +169,17 @@ fn a_volatile_value_expires_only_if_its_row_can() {
 }
 
 #[test]
-fn a_view_follows_the_clock_unless_the_first_release_planned_it_without() {
+fn a_view_follows_the_clock_also_with_volatile_values_and_over() {
     let mut script = Script::with_tables();
     script.settings.follows_clock = true;
-    for (query, follows) in [
-        ("SELECT k, COUNT(*), UUID() FROM recent GROUP BY k", true),
-        ("SELECT k, RANK() OVER (ORDER BY MAX(ts)) FROM recent GROUP BY k", true),
-        ("SELECT k, UUID() FROM recent", false),
-        ("SELECT k, COUNT(*) OVER (ORDER BY ts) FROM recent", false),
+    for query in [
+        "SELECT k, COUNT(*), UUID() FROM recent GROUP BY k",
+        "SELECT k, RANK() OVER (ORDER BY MAX(ts)) FROM recent GROUP BY k",
+        "SELECT k, UUID() FROM recent",
+        "SELECT k, COUNT(*) OVER (ORDER BY ts) FROM recent",
     ] {
         let plan = script.plan(&format!("WITH recent AS (SELECT * FROM e WHERE ts > NOW()) {query}"));
-        assert_eq!(plan.is_ok_and(|plan| super::explain(&plan).contains("Deadlines")), follows, "{query}");
+        assert!(super::explain(&plan.unwrap()).contains("Deadlines"), "{query}");
     }
 }
 

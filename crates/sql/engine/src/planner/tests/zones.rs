@@ -1,7 +1,7 @@
 //! Streaming queries in a session's time zone.
 
 use super::{Script, assert_none, lines};
-use crate::plan::{EXTENDED_FORMAT, Plan};
+use crate::plan::Plan;
 use keystead_stream::testing::Setup;
 use keystead_stream::{Result, Timestamp};
 use std::collections::BTreeMap;
@@ -37,7 +37,6 @@ fn in_utc_a_plan_does_not_tell_the_types_apart() {
     let zoned = in_berlin(&table("TIMESTAMP_LTZ"), query).unwrap();
     let stored = serde_json::to_string(&zoned).unwrap();
     assert!(stored.contains(r#""scan.watermark.time-zone":"Europe/Berlin""#) && stored.contains("zone:local"));
-    assert_eq!(zoned.format, EXTENDED_FORMAT);
 }
 
 /// The watermark follows each row, so a window that closed too early would lose rows.

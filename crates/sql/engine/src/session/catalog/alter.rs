@@ -42,7 +42,6 @@ impl Session {
             }
             Alteration::Table(changes) => alter::altered(name, changes, &objects.catalog, &objects.functions)?,
         };
-        self.check_older_peers(&entry)?;
         if let (Entry::Table(before), Entry::Table(after)) = (&old.entry, &entry) {
             check_altered(before, after).map_err(|error| error.at(name.location()))?;
             self.check_secrets(after.table.clone()).await?;

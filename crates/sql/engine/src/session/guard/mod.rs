@@ -3,7 +3,6 @@
 mod temporary;
 
 use super::access::{self, Caller, Need, Resource, Role};
-use super::objects::Stored;
 use super::restore::Savepoint;
 use super::{Entries, Entry, Error, Host, Job, MapInfo, Result, Source, Store, job};
 use crate::data::{Column, Row, Value};
@@ -33,7 +32,7 @@ pub(super) struct Permitted {
     needs: Vec<Need>,
     /// The [`job::RUN`] of its job.
     pub(super) run: Option<u32>,
-    /// Whether it has the rules of 0.1.1 for the sake of a peer or a running job.
+    /// Whether it has the rules of 0.1.1 for the sake of a running job.
     pub(super) is_downgraded: bool,
     /// Whether it is part of a batch query, which leaves an open transaction as it is.
     is_batch: bool,
@@ -142,10 +141,6 @@ impl Guard {
         self.host.random()
     }
 
-    pub(crate) fn has_older_peers(&self) -> bool {
-        self.host.has_older_peers()
-    }
-
     /// The plan of a job, if there is one that the caller may launch.
     pub(super) fn plan_of_job(&self, name: &str) -> Option<Plan> {
         let arguments = self.host.job_arguments(name).filter(|_| self.allows(Role::Admin, &pipeline(name)))?;
@@ -173,10 +168,6 @@ impl Guard {
     }
 
     pub(super) async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()> {
-        // The other way shuts peers of 0.1.1 out, so that none comes back to this definition.
-        if new.is_some_and(Stored::is_too_new) && self.host.store().is_some() {
-            return self.replace_objects(&format!("table:{name}"), &[(name, old, new)]).await;
-        }
         self.check(Role::Admin, &Resource::Grid)?;
         let action = if new.is_some() { "sql.create" } else { "sql.drop" };
         self.audited(action, &format!("table:{name}"), self.host.replace_object(name, old, new)).await
@@ -217,17 +208,23 @@ impl Guard {
         self.check(Role::Admin, &pipeline(name))?;
         self.before_job().await?;
         let mut arguments = job::arguments(plan, None)?;
-        // A repeated launch must have the job's arguments, also if a peer of 0.1.1 repeats it.
+        if let Some(launched) = self.host.job_arguments(name) {
+            on_large_stack(|| {
+                job::keep_stored_form(&mut arguments, plan, &launched);
+                Ok(())
+            })?;
+        }
+        // A repeated launch must have the job's arguments.
         let is_corrected = match self.host.job_arguments(name) {
             Some(launched) => launched.get(job::CORRECTED).is_some(),
-            None => !savepoint.is_some_and(Savepoint::keeps_plan) && !self.has_older_peers(),
+            None => !savepoint.is_some_and(Savepoint::keeps_plan),
         };
         if is_corrected {
             arguments[job::CORRECTED] = true.into();
         }
         let text = match self.host.job_arguments(name) {
             Some(launched) => launched.get(job::STATEMENT).cloned(),
-            None => job::text_of(statement).filter(|_| !self.has_older_peers()).map(Into::into),
+            None => job::text_of(statement).map(Into::into),
         };
         if let Some(text) = text {
             arguments[job::STATEMENT] = text;

@@ -48,7 +48,7 @@ impl Objects {
     }
 
     /// Whether it is a managed table, or a view that follows the grid. Only dependencies that involve one guard a
-    /// `DROP`, because 0.1.1 accepts all others.
+    /// `DROP`. As in Flink, other objects can be dropped while views read them.
     pub(in crate::session) fn is_guarded(&self, name: &str) -> bool {
         self.following.contains_key(name) || self.is_managed(name)
     }

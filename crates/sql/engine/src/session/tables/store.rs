@@ -40,7 +40,7 @@ pub trait Store: keystead_sql_tables::Store {
         standby: (&str, Json),
         definitions: (&str, &str),
     ) -> Result<()>;
-    /// Replaces definitions together, each by its name, its old text and its new one. No member may run 0.1.1.
+    /// Replaces definitions together, each by its name, its old text and its new one.
     async fn replace_objects(&self, changes: &[(&str, Option<&str>, Option<&str>)]) -> Result<()>;
     /// Creates a map unless it exists.
     async fn create_map(&self, map: &str, formats: (KeyFormat, MapCodec)) -> Result<()>;

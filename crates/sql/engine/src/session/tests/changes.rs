@@ -264,7 +264,7 @@ fn captured_deletes_find_their_rows_after_a_column_is_added() {
         )
     };
     let (wider, counts) = ("o k kab: SELECT k, a, b FROM d", "p a an: SELECT a, COUNT(*) FROM d GROUP BY a");
-    // Without the table's rows as state, as 0.1.1 planned it, nothing can be counted from here on.
+    // Without the table's rows as state, nothing can be counted from here on.
     for keeps_rows in [true, false] {
         let old = script(&["o k ka: SELECT k, a FROM d"]);
         let mut job = Job::start(&format!("SET 'table.exec.source.cdc-events-duplicate' = '{keeps_rows}'; {old}"));

@@ -1,7 +1,6 @@
 //! The formats `canal-json` and `maxwell-json`, and the metadata of change events.
 
-use super::{plan, query};
-use crate::plan::EXTENDED_FORMAT;
+use super::query;
 use keystead_stream::Result;
 
 fn read(columns: &str, format: &str, events: &str) -> Result<Vec<String>> {
@@ -9,7 +8,6 @@ fn read(columns: &str, format: &str, events: &str) -> Result<Vec<String>> {
     std::fs::write(dir.path().join("events"), events).unwrap();
     let options = format!("'connector' = 'filesystem', 'path' = '{}', 'format' = {format}", dir.path().display());
     let script = format!("CREATE TABLE t ({columns}) WITH ({options}); SELECT * FROM t");
-    assert_eq!(plan(&script)?.format, EXTENDED_FORMAT);
     query(&script)
 }
 

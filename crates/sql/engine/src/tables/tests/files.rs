@@ -268,7 +268,7 @@ fn a_first_row_that_may_be_a_header_or_data_is_refused() {
     assert_eq!(read(", 'csv.header' = 'false'").unwrap(), ["cat|cats", "word|words"]);
 }
 
-/// A replay drops duplicates by these numbers, and may follow a peer of 0.1.1.
+/// A replay drops duplicates by these numbers, so they are part of a saved job.
 #[test]
 fn rows_that_are_left_out_keep_their_event_numbers() {
     let dir = tempfile::tempdir().unwrap();

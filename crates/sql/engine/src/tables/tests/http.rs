@@ -148,12 +148,12 @@ fn what_cannot_be_done_right_is_refused() {
 }
 
 #[test]
-fn plans_hide_headers_and_queries_and_are_not_for_earlier_peers() {
+fn plans_hide_headers_and_queries() {
     let options = "'http.sink.header.X-A' = 'hunter2', 'http.source.lookup.header.X-B' = 'hunter2'";
     for statement in [JOIN, "INSERT INTO h SELECT * FROM s"] {
         let plan = plan(&(tables("1,a", "https://a.invalid/u?sig=hunter2", options) + statement)).unwrap();
         let dataflow = crate::dataflow::build(&plan, &Default::default()).unwrap();
         let shown = format!("{plan:?} {:?}", Vec::from_iter(dataflow.graph().nodes.iter().map(|node| &node.label)));
-        assert!(!shown.contains("hunter2") && plan.format >= crate::plan::EXTENDED_FORMAT, "{shown}");
+        assert!(!shown.contains("hunter2"), "{shown}");
     }
 }

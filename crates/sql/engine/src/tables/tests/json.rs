@@ -49,17 +49,24 @@ fn an_array_that_is_too_long_is_no_ignored_error() {
 }
 
 #[test]
-fn a_plan_that_skipped_arrays_goes_on_skipping_them() {
+fn a_stored_plan_keeps_skipping_or_reading_arrays_also_when_it_is_planned_again() {
     let file = tempfile::Builder::new().prefix("rows").tempfile().unwrap();
     std::fs::write(&file, "[{\"n\":1}]\n{\"n\":2}").unwrap();
     let options = "'connector' = 'filesystem', 'format' = 'json', 'json.ignore-parse-errors' = 'true'";
-    let path = file.path().display();
-    let mut plan = plan(&format!("CREATE TABLE t (n INT) WITH ({options}, 'path' = '{path}'); TABLE t")).unwrap();
-    let Op::Scan(scan) = &mut plan.nodes[0].op else { panic!("a plan starts with a scan") };
-    scan.table.options.remove("json.read-arrays").unwrap();
-    let mut harness = start(&plan, Setup::batched()).unwrap();
-    harness.run_to_end().unwrap();
-    assert_eq!(result(&mut harness, &plan), ["2"]);
+    let script = format!("CREATE TABLE t (n INT) WITH ({options}, 'path' = '{}'); TABLE t", file.path().display());
+    for (format, reads_arrays, expected) in [(1, None, &["2"][..]), (2, Some("true"), &["1", "2"])] {
+        let mut stored = crate::plan::Plan { format, ..plan(&script).unwrap() };
+        let Op::Scan(scan) = &mut stored.nodes[0].op else { panic!("a plan starts with a scan") };
+        scan.table.options.extend(reads_arrays.map(|value| ("json.read-arrays".to_owned(), value.to_owned())));
+        let saved = keystead_sql_streaming::migrate::plan(stored).unwrap();
+        let mut harness = start(&saved, Setup::batched()).unwrap();
+        harness.run_to_end().unwrap();
+        assert_eq!(result(&mut harness, &saved), expected);
+
+        let mut settings = crate::planner::Settings::default();
+        settings.follow(&saved);
+        assert_eq!(super::plan_with(&script, settings).unwrap(), saved);
+    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Lookup joins with files.
 
 use super::{changelog, insert, plan, query, result, start};
-use crate::plan::EXTENDED_FORMAT;
 use keystead_stream::ErrorKind;
 use keystead_stream::testing::Setup;
 use std::fs;
@@ -23,7 +22,6 @@ fn a_row_is_joined_with_all_rows_of_its_key() {
         let tables = tables("+I,1,7; +I,2,8; +I,3,9; +I,4,", dir.path(), &format!("'format' = {format}"));
         insert(&format!("{tables} INSERT INTO f VALUES ('a', 7), ('b', 8), ('c', 7), ('d', NULL)"));
         assert_eq!(query(&format!("{tables} {JOIN}")).unwrap(), ["1|a", "1|c", "2|b", "3|NULL", "4|NULL"], "{format}");
-        assert_eq!(plan(&format!("{tables} {JOIN}")).unwrap().format, EXTENDED_FORMAT);
     }
 }
 

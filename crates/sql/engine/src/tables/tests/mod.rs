@@ -15,7 +15,6 @@ mod mysql;
 mod rolling;
 mod schemas;
 mod servers;
-mod upgrades;
 mod writers;
 
 use crate::catalog::Catalog;

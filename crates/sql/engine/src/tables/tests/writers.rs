@@ -3,6 +3,7 @@
 use super::{changelog, insert, plan_with, start};
 use crate::dataflow;
 use crate::functions::Functions;
+use crate::plan::{Op, Plan};
 use crate::planner::Settings;
 use keystead_sql_streaming::evolution::{self, Options};
 use keystead_stream::testing::{Harness, Setup};
@@ -30,31 +31,41 @@ fn the_inserts_of_a_statement_set_keep_their_equal_rows() {
     assert_eq!(values(&mut insert(&script(&["a", "b"]))), [1, 2, 3, 3]);
 }
 
-fn seeded(seed: Option<u64>) -> Settings {
+fn seeded(seed: u64) -> Settings {
     let mut settings = Settings::default();
     settings.writers.seed = seed;
     settings
 }
 
+/// Without a seed, a stored plan whose inserts have no ids.
+fn saved_plan(tables: &[&str], seed: Option<u64>) -> Plan {
+    let mut plan = plan_with(&script(tables), seeded(seed.unwrap_or_default())).unwrap();
+    for node in &mut plan.nodes {
+        if let (Op::Insert(table), None) = (&mut node.op, seed) {
+            table.options.remove("sink.writer-id").unwrap();
+        }
+    }
+    plan
+}
+
 #[test]
 fn two_jobs_write_equal_rows_under_different_keys() {
     let [old, one, two] = [None, Some(1), Some(2)].map(|seed| {
-        let mut harness = start(&plan_with(&script(&["a"]), seeded(seed)).unwrap(), Setup::batched()).unwrap();
+        let mut harness = start(&saved_plan(&["a"], seed), Setup::batched()).unwrap();
         harness.run_to_end().unwrap();
         harness.map::<String, Json>("m").unwrap().into_keys().next().unwrap()
     });
-    assert_eq!(old, format!("{{{}}}-1", &old[1..33]), "as 0.1.1 writes it");
+    assert_eq!(old, format!("{{{}}}-1", &old[1..33]));
     assert!(one != two && [&one, &two].iter().all(|key| key.starts_with(&format!("{old}-"))), "{one} {two}");
 }
 
 #[test]
 fn deletes_find_their_rows_after_inserts_are_added_or_reordered() {
-    // Without a seed the saved job is one of 0.1.1.
     for (seed, before) in [(Some(1), &["a", "b"][..]), (Some(1), &["a"]), (None, &["a"])] {
-        let (saved, functions) = (plan_with(&script(before), seeded(seed)).unwrap(), Functions::new());
+        let (saved, functions) = (saved_plan(before, seed), Functions::new());
         let mut harness = start(&saved, Setup::batched()).unwrap();
         before.iter().for_each(|table| assert_eq!(harness.read(&format!("scan-{table}"), 3).unwrap(), 3));
-        let (metadata, mut settings) = (harness.savepoint().unwrap().0, seeded(Some(2)));
+        let (metadata, mut settings) = (harness.savepoint().unwrap().0, seeded(2));
         settings.follow(&saved);
         let mut plan = plan_with(&script(&["b", "a"]), settings.clone()).unwrap();
         settings.writers.match_state(&mut plan, (&metadata, &saved), Options::default(), &functions).unwrap();

@@ -53,8 +53,7 @@ impl Style {
             omits_nulls: flag("encode.ignore-null-fields")?,
             requires_fields: flag("fail-on-missing-field")?,
             lenient: flag("ignore-parse-errors")?,
-            // Plans without the option skipped arrays as ignored errors, and a replay must count the same events.
-            reads_arrays: table.flag(&format!("{prefix}read-arrays"))?.unwrap_or(!flag("ignore-parse-errors")?),
+            reads_arrays: table.flag(&format!("{prefix}read-arrays"))?.unwrap_or(true),
             ..Style::default()
         };
         if style.requires_fields && style.lenient {

@@ -68,7 +68,7 @@ fn every_connector_takes_the_placeholders() {
         let table = table(options);
         tables::check(&table).unwrap();
         assert!(!tables::destination(&table).unwrap().0.contains(PLACEHOLDER), "{options}");
-        assert_eq!(tables::upgrades::lacking_in(&table).as_deref(), Some("secrets"), "{options}");
+        assert!(super::has_any(&table), "{options}");
     }
 }
 

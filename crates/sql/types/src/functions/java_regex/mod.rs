@@ -25,28 +25,6 @@ enum Compiled {
     Backtracking(Program),
 }
 
-/// Whether 0.1.1 refuses a pattern. It knew `\Q...\E`, and otherwise the syntax of the crate `regex`.
-pub(super) fn is_new(source: &str) -> bool {
-    let (mut regex, mut rest) = (String::new(), source);
-    while let Some((before, after)) = rest.split_once('\\') {
-        let mut letters = after.chars();
-        let letter = letters.next();
-        regex.push_str(before);
-        rest = letters.as_str();
-        match letter {
-            Some(class @ ('d' | 'D' | 'w' | 'W' | 's' | 'S')) => regex.extend(['[', '\\', class, ']']),
-            Some(plain @ ('<' | '>')) => regex.push(plain),
-            Some('Q') => {
-                let (plain, after) = rest.split_once("\\E").unwrap_or((rest, ""));
-                regex.push_str(&regex::escape(plain));
-                rest = after;
-            }
-            other => regex.extend(['\\'].into_iter().chain(other)),
-        }
-    }
-    regex_syntax::parse(&(regex + rest)).is_err()
-}
-
 impl JavaRegex {
     pub(super) fn new(source: &str) -> Result<JavaRegex> {
         let translated = |target| translate(source, target).map_err(|reason| invalid(source, reason));

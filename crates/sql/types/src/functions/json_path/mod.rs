@@ -44,16 +44,6 @@ enum Outcome<'a> {
     Invalid,
 }
 
-/// Whether a path has more than 0.1.1 reads: `$`, then single names, single indexes and `*`.
-pub(super) fn is_new(source: &str) -> bool {
-    let is_plain = |step: &Step| match step {
-        Step::Members(names) => names.len() == 1,
-        Step::Indexes(indexes) => indexes.len() == 1,
-        other => matches!(other, Step::All),
-    };
-    Path::new(source).is_ok_and(|path| !source.contains('$') || !path.steps.0.iter().all(is_plain))
-}
-
 /// The members of an object, ordered by name.
 pub(super) fn members(json: &RawValue) -> Option<BTreeMap<String, &RawValue>> {
     json.get().starts_with('{').then(|| serde_json::from_str(json.get()).ok())?

@@ -2,10 +2,10 @@
 
 use super::Filesystem;
 use crate::data::{Row, Value, arrow, codec};
+use crate::tables::Table;
 use crate::tables::connectors::Connector;
 use crate::tables::lookup::Lookup;
 use crate::tables::source::Source;
-use crate::tables::{Table, upgrades};
 use foldhash::HashMap;
 use keystead_stream::engine::Cancellation;
 use keystead_stream::{Error, ErrorKind, Next, Result, Timestamp};
@@ -51,7 +51,6 @@ pub(super) fn new(table: &Table, keys: &[(usize, usize)]) -> Result<Lookup> {
     }
     let (options, mut table) = (Options::new(table)?, table.clone());
     table.options.remove(MONITOR_INTERVAL);
-    upgrades::add_array_option(&mut table);
     let source = Filesystem.source(&table, &Vec::from_iter(0..table.physical().len()))?;
     let (of_input, key): (Vec<usize>, Vec<usize>) = keys.iter().copied().unzip();
     let cache = Cache { table, source, key, options, loaded: Mutex::default() };

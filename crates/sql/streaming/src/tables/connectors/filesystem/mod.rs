@@ -123,11 +123,6 @@ fn unreadable(file: &Path, cause: impl Into<String>, remedy: impl Into<String>) 
     Error::new(ErrorKind::Fatal, cause).at(file.to_string_lossy().escape_debug().to_string()).with_remedy(remedy)
 }
 
-/// Whether 0.1.1 lacks this option of files.
-pub(in crate::tables) fn is_new_option(name: &str) -> bool {
-    name != rolling::ROLLOVER && [&rolling::OPTIONS[..], &commit::OPTIONS, &lookup::OPTIONS].concat().contains(&name)
-}
-
 pub(super) struct Filesystem;
 
 impl Connector for Filesystem {

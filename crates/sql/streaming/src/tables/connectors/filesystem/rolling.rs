@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) const ROLLOVER: &str = "sink.rolling-policy.rollover-interval";
+const ROLLOVER: &str = "sink.rolling-policy.rollover-interval";
 const INACTIVITY: &str = "sink.rolling-policy.inactivity-interval";
 /// Accepted for Flink's sake: each file has a timer.
 const CHECK: &str = "sink.rolling-policy.check-interval";

@@ -34,13 +34,6 @@ pub(in crate::tables) fn names(table: &Table) -> &'static [&'static str] {
     }
 }
 
-impl Table {
-    /// Whether its keys or values have one of these formats.
-    pub(in crate::tables) fn has_schema_format(&self) -> bool {
-        [self.value_format(), self.option("key.format").unwrap_or_default()].iter().any(|it| names(self).contains(it))
-    }
-}
-
 /// Says which table an error is about, and keeps its kind.
 pub(in crate::tables) fn in_table(table: &Table, error: Error) -> Error {
     super::located(error, table.invalid("").location())

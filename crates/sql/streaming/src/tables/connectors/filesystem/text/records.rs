@@ -27,8 +27,8 @@ pub(super) enum Stop {
     Incomplete,
     /// A record of this length cannot be read.
     Bad(usize, Error),
-    /// A record of this length is left out. It keeps the event number that 0.1.1 gives it, by which a replay drops
-    /// duplicates.
+    /// A record of this length is left out. It still has an event number, since saved jobs have counted it and
+    /// a replay drops duplicates by these numbers.
     Skipped(usize),
 }
 

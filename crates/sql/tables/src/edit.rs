@@ -182,11 +182,6 @@ impl Edit {
         self.open.len()
     }
 
-    /// Whether 0.1.1 has such a statement.
-    pub(crate) fn is_plain_insert(&self) -> bool {
-        matches!(self.rule, Rule::Replace) && !managed::is_managed(&self.target.table)
-    }
-
     /// The keys whose entries the next round needs; none if it can do without.
     pub fn reads(&self) -> Vec<Bytes> {
         let is_blind = match self.rule {

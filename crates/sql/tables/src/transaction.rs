@@ -14,21 +14,14 @@ pub trait Transaction: RowStore {
     /// From now on it reads from one snapshot.
     fn use_snapshot(&self);
 
-    /// Notes what 0.1.1 did not have: a table without a connector, or any write but a plain `INSERT`.
-    fn make_strict(&self);
-
-    /// Unless it is strict, it refuses nothing that 0.1.1 took: its reads cause no conflict unless they come from a
-    /// snapshot, and an error does not end it.
-    fn is_strict(&self) -> bool;
-
     /// Whether there is anything to commit.
     fn has_writes(&self) -> bool;
 
     /// How far its writes have come.
     fn position(&self) -> usize;
 
-    /// Undoes the writes after a position. Returns false if some of them are committed.
-    fn roll_back_to(&self, position: usize) -> bool;
+    /// Undoes the writes after a position.
+    fn roll_back_to(&self, position: usize);
 
     /// Forgets a map that its session is about to drop.
     fn forget(&self, map: &str);
@@ -42,6 +35,6 @@ pub trait Transaction: RowStore {
     /// Deletes all entries of a map.
     async fn clear(&self, map: &str) -> Result<()>;
 
-    /// Commits the writes so far, if what it has read is unchanged. Afterwards it has none.
+    /// Commits its writes, if what it has read is unchanged. This ends it.
     async fn commit(&self) -> Result<()>;
 }

@@ -105,7 +105,6 @@ impl Writer {
     pub fn commit(&mut self) -> Work<'_, Vec<Row>> {
         Box::pin(async move {
             let (target, transaction) = (self.edit.target().clone(), self.gate.transaction());
-            transaction.into_iter().filter(|_| !self.edit.is_plain_insert()).for_each(|it| it.make_strict());
             self.edit.is_whole = self.edit.open() > 1 && (self.is_atomic || transaction.is_some());
             let (mut until_ms, mut reserved) = (None, None);
             for round in 0..MAX_ROUNDS {

@@ -58,7 +58,7 @@ try:
             db.cancel()
     sys.exit("the endless query ended")
 except psycopg.errors.QueryCanceled:
-    pass
+    db.rollback()
 assert db.execute("SELECT 1").fetchone() == (1,)
 
 # Disappears in the middle of a query that sends nothing more.

@@ -31,6 +31,7 @@ async fn a_script_commits_its_block_or_nothing() {
         (format!("BEGIN; {}; INSERT INTO accounts VALUES (1, 1); COMMIT", add(8)), "duplicate key"),
         (format!("{}; BEGIN; {}", add(16), add(32)), "ends inside a transaction"),
         (format!("BEGIN READ ONLY; {}; COMMIT", add(64)), "read-only"),
+        (format!("BEGIN; {}; COMMIT now", add(128)), "syntax error"),
         ("COMMIT".to_owned(), "in one script"),
     ] {
         let error = refusal(&client, &script).await;

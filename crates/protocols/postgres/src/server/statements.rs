@@ -127,9 +127,6 @@ impl Connection {
             && let Some((template, direct)) = statement.template.as_ref().zip(self.session.direct())
         {
             let fields = fields_of(&plan, &arguments.formats)?;
-            if plan.is_write() {
-                self.transaction.write(&mut self.writer)?;
-            }
             if let Some(answer) = direct.run(&plan, template, &arguments.parameters).await? {
                 return Ok(Running::of_page(Running::tag(answer.tag, answer.count), fields, answer.rows));
             }
@@ -163,13 +160,6 @@ impl Connection {
     /// Returns the tag.
     async fn control(&mut self, control: &Control) -> Result<&'static str> {
         let Connection { transaction, writer, statements, portals, session, .. } = self;
-        let control = match control {
-            Control::Followed(control, rest) if !transaction.is_strict() => {
-                writer.notice("WARNING", format!("the words {rest:?} are ignored"))?;
-                control
-            }
-            control => control,
-        };
         if !matches!(control, Control::End { .. } | Control::RollbackTo(_)) {
             transaction.check()?;
         }
@@ -179,12 +169,9 @@ impl Connection {
                 let has_committed = transaction.end((*is_rollback, *is_chained), &mut **session, writer).await?;
                 Ok(if has_committed { "COMMIT" } else { "ROLLBACK" })
             }
-            Control::Followed(_, rest) => Err(Failure::new("42601", format!("syntax error at {rest:?}"))),
             Control::Savepoint(name) => transaction.savepoint(name).map(|()| "SAVEPOINT"),
             Control::Release(name) => transaction.release(name).map(|()| "RELEASE"),
-            Control::RollbackTo(name) => {
-                transaction.roll_back_to(name, &mut **session, writer).await.map(|()| "ROLLBACK")
-            }
+            Control::RollbackTo(name) => transaction.roll_back_to(name, writer).map(|()| "ROLLBACK"),
             Control::SetTransaction(modes) => transaction.set(*modes, false, writer).map(|()| "SET"),
             Control::SetCharacteristics(modes) => transaction.set(*modes, true, writer).map(|()| "SET"),
             Control::SetToDefault { key, is_local } => {

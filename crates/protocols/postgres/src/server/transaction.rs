@@ -1,5 +1,4 @@
-//! Transaction blocks and savepoints. Drivers open blocks unasked, so one refuses nothing that 0.1.1 took until it is
-//! [strict](Rows::is_strict).
+//! Transaction blocks and savepoints. As in Postgres, an error aborts a block until it is rolled back.
 
 use super::Session;
 use super::inbox::CANCELLED;
@@ -11,8 +10,7 @@ use pgwire::messages::response::TransactionStatus;
 use std::sync::Arc;
 
 /// The warning of a `ROLLBACK` that cannot undo everything.
-pub const PARTLY_UNDONE: &str =
-    "definitions, jobs, writes to other systems and rows that were committed early are not rolled back";
+pub const PARTLY_UNDONE: &str = "definitions, jobs and writes to other systems are not rolled back";
 
 const MAX_SAVEPOINTS: usize = 1_024;
 /// As in Postgres, the rest of a savepoint's name does not count.
@@ -34,10 +32,6 @@ pub struct Transaction {
     rows: Option<Arc<dyn Rows>>,
     /// The statements so far that cannot be undone.
     permanent: u64,
-    /// Whether the block began with `READ ONLY`. 0.1.1 takes writes in such a block, so those that it has are only warned of.
-    began_read_only: bool,
-    /// Whether the present statement is such a write.
-    was_warned: bool,
     has_failed: bool,
     /// Whether the present statement sends writes to the grid.
     is_writing: bool,
@@ -51,9 +45,15 @@ fn shortened(name: &str) -> Option<String> {
 
 impl Transaction {
     pub(super) fn new(settings: Settings) -> Self {
-        let (marks, rows, permanent, began_read_only, was_warned, has_failed, is_writing, has_read) =
-            Default::default();
-        Transaction { settings, marks, rows, permanent, began_read_only, was_warned, has_failed, is_writing, has_read }
+        Transaction {
+            settings,
+            marks: Vec::new(),
+            rows: None,
+            permanent: 0,
+            has_failed: false,
+            is_writing: false,
+            has_read: false,
+        }
     }
 
     fn is_open(&self) -> bool {
@@ -65,13 +65,9 @@ impl Transaction {
         self.rows.is_some()
     }
 
-    pub(super) fn is_strict(&self) -> bool {
-        self.rows.as_ref().is_some_and(|rows| rows.is_strict())
-    }
-
     pub(super) fn status(&self) -> TransactionStatus {
         match self.is_open() {
-            true if self.has_failed && self.is_strict() => TransactionStatus::Error,
+            true if self.has_failed => TransactionStatus::Error,
             true => TransactionStatus::Transaction,
             false => TransactionStatus::Idle,
         }
@@ -88,7 +84,6 @@ impl Transaction {
 
     pub(super) fn before_statement(&mut self, session: &mut dyn Session, is_query: bool) -> Result<()> {
         self.check()?;
-        self.was_warned = false;
         self.has_read |= is_query && self.is_open();
         if self.settings.wants_snapshot() {
             if !self.is_open() && self.rows.is_none() {
@@ -99,14 +94,9 @@ impl Transaction {
         Ok(())
     }
 
-    /// The statement may have made the block strict.
+    /// Outside of a block, each statement commits by itself.
     pub(super) async fn after_statement(&mut self, session: &mut dyn Session) -> Result<()> {
-        if !self.is_open() {
-            return self.commit(session).await;
-        } else if std::mem::take(&mut self.was_warned) && self.is_strict() {
-            return Err(read_only());
-        }
-        self.check()
+        if self.is_open() { Ok(()) } else { self.commit(session).await }
     }
 
     pub(super) fn note_error(&mut self, session: &mut dyn Session, failure: &mut Failure) {
@@ -135,10 +125,7 @@ impl Transaction {
 
     pub(super) fn begin(&mut self, modes: Modes, session: &mut dyn Session, writer: &mut Writer) -> Result<()> {
         self.open(session)?;
-        let was_read_only = self.settings.is_read_only();
-        self.set(modes, false, writer)?;
-        self.began_read_only |= !was_read_only && modes.is_read_only == Some(true);
-        Ok(())
+        self.set(modes, false, writer)
     }
 
     fn open(&mut self, session: &mut dyn Session) -> Result<()> {
@@ -162,17 +149,11 @@ impl Transaction {
         Ok(())
     }
 
-    /// Admits a write. Without a buffer it counts at once, because one that fails may have written some rows.
-    pub fn write(&mut self, writer: &mut Writer) -> Result<()> {
-        match (self.settings.is_read_only(), self.began_read_only) {
-            (true, false) => return Err(read_only()),
-            (true, true) => {
-                self.was_warned = true;
-                writer.notice("WARNING", "BEGIN READ ONLY does not prevent the writes that 0.1.1 has".to_owned())?;
-            }
-            (false, _) => {}
+    /// Refuses a write in a read-only transaction.
+    pub fn check_writable(&self) -> Result<()> {
+        if self.settings.is_read_only() {
+            return Err(Failure::new("25006", "cannot write in a read-only transaction"));
         }
-        self.permanent += u64::from(!self.is_buffered());
         Ok(())
     }
 
@@ -196,8 +177,8 @@ impl Transaction {
         }
         self.marks.clear();
         self.settings.end_transaction();
-        let began_read_only = self.began_read_only;
-        (self.began_read_only, self.has_failed, self.has_read) = Default::default();
+        self.has_failed = false;
+        self.has_read = false;
         if commits {
             self.commit(session).await?
         } else {
@@ -205,7 +186,6 @@ impl Transaction {
         }
         if is_chained {
             self.open(session)?;
-            self.began_read_only = began_read_only;
             self.settings.set(ISOLATION, Some(&level), false)?;
             self.set(chained, false, writer)?;
         }
@@ -225,21 +205,8 @@ impl Transaction {
         self.find(name).map(|at| self.marks.truncate(at))
     }
 
-    pub(super) async fn roll_back_to(
-        &mut self,
-        name: &str,
-        session: &mut dyn Session,
-        writer: &mut Writer,
-    ) -> Result<()> {
-        match self.find(name) {
-            Ok(at) => self.return_to(at, writer),
-            Err(missing) if self.is_strict() => Err(missing),
-            // 0.1.1 takes this for a plain `ROLLBACK`.
-            Err(missing) => {
-                writer.notice("WARNING", missing.0.message)?;
-                self.end((true, false), session, writer).await.map(drop)
-            }
-        }
+    pub(super) fn roll_back_to(&mut self, name: &str, writer: &mut Writer) -> Result<()> {
+        self.return_to(self.find(name)?, writer)
     }
 
     fn mark(&mut self, name: Option<String>) {
@@ -248,6 +215,9 @@ impl Transaction {
     }
 
     fn find(&self, name: &str) -> Result<usize> {
+        if !self.is_open() {
+            return Err(Failure::new("25P01", "savepoints can only be used in transaction blocks"));
+        }
         let wanted = shortened(name);
         let at = self.marks.iter().rposition(|mark| mark.name == wanted);
         at.ok_or_else(|| Failure::new("3B001", format!("savepoint {name:?} does not exist")))
@@ -257,13 +227,12 @@ impl Transaction {
         self.marks.truncate(at + 1);
         let Mark { position, permanent, settings, .. } = &self.marks[at];
         (self.settings, self.has_failed) = (settings.clone(), false);
-        if !self.rows.iter().all(|rows| rows.roll_back_to(*position)) || self.permanent > *permanent {
+        if let Some(rows) = &self.rows {
+            rows.roll_back_to(*position);
+        }
+        if self.permanent > *permanent {
             writer.notice("WARNING", PARTLY_UNDONE.to_owned())?;
         }
         Ok(())
     }
-}
-
-fn read_only() -> Failure {
-    Failure::new("25006", "cannot write in a read-only transaction")
 }

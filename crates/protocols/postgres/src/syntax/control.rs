@@ -32,8 +32,6 @@ pub enum Control {
         /// Whether the next transaction begins at once.
         is_chained: bool,
     },
-    /// One of those, or `ROLLBACK TO`, followed by these unknown words. 0.1.1 ignores them.
-    Followed(Box<Control>, String),
     /// `SAVEPOINT`.
     Savepoint(String),
     /// `RELEASE SAVEPOINT`.
@@ -93,9 +91,6 @@ impl Parser<'_> {
         if self.sees("begin statement set") {
             return Ok(None);
         }
-        // 0.1.1 accepts anything after these words.
-        let is_lenient =
-            ["begin", "start", "commit", "end", "rollback", "discard", "deallocate"].iter().any(|word| self.sees(word));
         let control = if let Some((_, tag)) = RESETS.into_iter().find(|(words, _)| self.eat(words)) {
             Control::NothingToReset(tag)
         } else if let Some(start) = self.choose(&STARTS) {
@@ -105,13 +100,7 @@ impl Parser<'_> {
             self.at = 0;
             return Ok(control);
         };
-        if let (Control::Begin(_) | Control::End { .. } | Control::RollbackTo(_), Some((_, span)), true) =
-            (&control, self.tokens.get(self.at), is_lenient)
-        {
-            let rest = self.text[span.start..].chars().take(60).collect();
-            return Ok(Some(Control::Followed(Box::new(control), rest)));
-        }
-        if is_lenient { Ok(Some(control)) } else { self.whole(|_| Ok(Some(control))) }
+        self.whole(|_| Ok(Some(control)))
     }
 
     fn set_to_default(&mut self) -> Option<Control> {
@@ -128,23 +117,26 @@ impl Parser<'_> {
             "savepoint" => Control::Savepoint(self.name()?),
             "release" => Control::Release(self.savepoint()?),
             "set transaction" if self.sees("snapshot") => return Err(Error::unsupported("SET TRANSACTION SNAPSHOT")),
-            "set transaction" => Control::SetTransaction(self.modes()),
-            "set session characteristics as transaction" => Control::SetCharacteristics(self.modes()),
+            "set transaction" => Control::SetTransaction(self.modes()?),
+            "set session characteristics as transaction" => Control::SetCharacteristics(self.modes()?),
             "deallocate" => {
-                self.at = self.count() - 1;
-                let last = &self.text[self.tokens[self.at].1.clone()];
-                Control::Deallocate(self.name_unless("all").unwrap_or_else(|_| Some(last.to_owned())))
+                self.eat("prepare");
+                Control::Deallocate(self.name_unless("all")?)
             }
             "close" => Control::Close(self.name_unless("all")?),
             "discard all" => Control::DiscardAll,
             "discard" if self.choose(&["temp", "temporary"]).is_some() => Control::DiscardTemporary,
-            "discard" => Control::Deallocate(None),
+            "discard" => return Err(self.unexpected()),
+            "start" => {
+                self.expect("transaction")?;
+                Control::Begin(self.modes()?)
+            }
             "unlisten" => self.name_unless("*").map(|_| Control::NothingToReset("UNLISTEN"))?,
             _ => {
                 self.choose(&["transaction", "work"]);
                 match start {
-                    "begin" | "start" => Control::Begin(self.modes()),
-                    "rollback" if self.eat("to") => Control::RollbackTo(self.savepoint().unwrap_or_default()),
+                    "begin" => Control::Begin(self.modes()?),
+                    "rollback" if self.eat("to") => Control::RollbackTo(self.savepoint()?),
                     _ => Control::End {
                         is_rollback: matches!(start, "rollback" | "abort"),
                         is_chained: !self.eat("and no chain") && self.eat("and chain"),
@@ -163,17 +155,43 @@ impl Parser<'_> {
         (!self.eat(word)).then(|| self.name()).transpose()
     }
 
-    fn modes(&mut self) -> Modes {
+    fn modes(&mut self) -> Result<Modes> {
         let mut modes = Modes::default();
         let harmless = [",", "deferrable", "not deferrable"];
         loop {
             if let Some(access) = self.choose(&["read only", "read write"]) {
                 modes.is_read_only = Some(access == "read only");
             } else if self.eat("isolation level") {
-                modes.isolation = LEVELS.iter().copied().find(|level| self.eat(level));
+                let level = LEVELS.iter().copied().find(|level| self.eat(level));
+                modes.isolation = Some(level.ok_or_else(|| self.unexpected())?);
             } else if self.choose(&harmless).is_none() {
-                return modes;
+                return Ok(modes);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Error;
+    use crate::syntax::Parser;
+
+    #[test]
+    fn the_forms_that_postgres_has_are_read() {
+        let statements = "BEGIN WORK; START TRANSACTION ISOLATION LEVEL SERIALIZABLE, READ ONLY, NOT DEFERRABLE;
+            COMMIT AND NO CHAIN; END TRANSACTION; ABORT AND CHAIN; ROLLBACK WORK TO SAVEPOINT a; DISCARD TEMP;
+            DEALLOCATE PREPARE ALL; DEALLOCATE _pg3_0";
+        for statement in statements.split(';') {
+            assert!(matches!(Parser::new(statement).control(), Ok(Some(_))), "{statement}");
+        }
+    }
+
+    #[test]
+    fn unknown_or_missing_words_are_syntax_errors() {
+        let statements = "BEGIN IMMEDIATE; BEGIN STATEMENT; BEGIN ISOLATION LEVEL; START; COMMIT a; END a; ROLLBACK a;
+            COMMIT PREPARED 'x'; ROLLBACK TO; ROLLBACK TO a b; DISCARD; DISCARD ALL a; DEALLOCATE; DEALLOCATE a 1";
+        for statement in statements.split(';') {
+            assert!(matches!(Parser::new(statement).control(), Err(Error::State("42601", _))), "{statement}");
         }
     }
 }

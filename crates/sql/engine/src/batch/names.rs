@@ -46,7 +46,6 @@ pub(super) async fn resolve(
         let Some(target) = objects.target(name)? else { return Ok(None) };
         let map = target.map().to_owned();
         shared.host.check_source(&Source::Map(map.clone()))?;
-        shared.host.note_use(&target.table);
         let columns = target.table.physical();
         let types = Vec::from_iter(columns.iter().map(|it| zones::column_type(&target.table, it, functions.zone())));
         // The first INSERT creates a table's map.

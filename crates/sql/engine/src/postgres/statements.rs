@@ -128,7 +128,7 @@ impl server::Session for Context {
             Command::Own(statement, written) => {
                 let statement = &self.session.in_database(statement, written)?;
                 if is_write(statement) {
-                    transaction.write(writer)?;
+                    transaction.check_writable()?;
                 } else if matches!(**statement, Statement::Reset(None)) {
                     transaction.settings.reset();
                 }

@@ -42,7 +42,13 @@ impl Session {
 pub(super) fn controls(pieces: &[&str], statements: &[Statement]) -> Result<BTreeMap<usize, Control>> {
     let (mut controls, mut is_open) = (BTreeMap::new(), false);
     for (at, _) in statements.iter().enumerate().filter(|(_, it)| matches!(it, Statement::Transaction(_))) {
-        let Some(Ok(Some(control))) = pieces.get(at).map(|piece| Parser::new(piece).control()) else { continue };
+        let control = match pieces.get(at).map(|piece| Parser::new(piece).control()) {
+            Some(Ok(Some(control))) => control,
+            Some(Err(keystead_pg::Error::State(_, cause))) => {
+                return Err(Error::invalid(cause, "correct the statement"));
+            }
+            _ => continue,
+        };
         match control {
             Control::Begin(_) if !is_open => is_open = true,
             Control::End { is_chained: false, .. } if is_open => is_open = false,
@@ -88,7 +94,10 @@ impl Block {
     }
 
     fn roll_back(&self, position: usize, permanent: usize) -> Outcome {
-        let is_whole = self.transaction.iter().all(|it| it.roll_back_to(position)) && permanent == self.permanent;
+        if let Some(transaction) = &self.transaction {
+            transaction.roll_back_to(position);
+        }
+        let is_whole = permanent == self.permanent;
         let warnings = Vec::from_iter((!is_whole).then(|| keystead_pg::server::PARTLY_UNDONE.to_owned()));
         Outcome { warnings, ..Outcome::done("ROLLBACK") }
     }

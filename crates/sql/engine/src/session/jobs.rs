@@ -127,10 +127,15 @@ impl Session {
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
         if is_constant(&plan) {
-            let is_table =
-                |node: &crate::plan::Node| matches!(&node.op, Op::Insert(table) if tables::managed::is_managed(table));
+            // The block's earlier writes would overwrite these rows at its commit.
+            let has_writes = host.transaction.as_ref().is_some_and(|transaction| transaction.has_writes());
+            let needs_block = |table: &tables::Table| {
+                tables::managed::is_managed(table)
+                    || has_writes && tables::managed::is_map(table) && !table.primary_key.is_empty()
+            };
+            let is_table = |node: &crate::plan::Node| matches!(&node.op, Op::Insert(table) if needs_block(table));
             if host.transaction.is_some() && plan.nodes.iter().any(is_table) {
-                let cause = "a transaction cannot insert values with a statement set or with hints";
+                let cause = "a transaction cannot insert values with a statement set, with hints or through a pipeline";
                 return Err(Error::invalid(cause, "use one plain INSERT for each table"));
             }
             let count = listed_rows(statement).filter(|_| plan.on_error == keystead_stream::ErrorPolicy::Stop);

@@ -67,9 +67,6 @@ impl Session {
                     let warnings = self.plan_warnings(&plan, &plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
                 }
-                // `FOR UPDATE` takes no lock, but has the rows checked at the commit.
-                let checks = self.shared.host.transaction.iter().filter(|_| !query.tree().locks.is_empty());
-                checks.for_each(|transaction| transaction.make_strict());
                 let rows = self.batch(query, &objects, parameters).await?.run(query, parameters).await?;
                 Ok(Outcome {
                     warnings: self.frozen_views(query, &objects).await?,

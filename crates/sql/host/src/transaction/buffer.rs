@@ -15,8 +15,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The memory of one transaction, and of all on a peer.
 const MAX_BYTES: usize = 256 << 20;
 const MAX_PEER_BYTES: usize = 1 << 30;
-/// More than a statement of 0.1.1 adds.
-const SPARE_BYTES: usize = 64 << 20;
 /// Drivers keep blocks open that only read. Beyond this their reads are forgotten, and they cannot write.
 const MAX_READ_BYTES: usize = 16 << 20;
 /// What a key counts besides its bytes and its value's.
@@ -63,7 +61,6 @@ enum Reads {
 
 #[derive(Default)]
 pub(super) struct Buffer {
-    pub(super) is_strict: bool,
     pub(super) uses_snapshot: bool,
     /// Whether a statement has read rows in order to change them.
     pub(super) will_write: bool,
@@ -72,8 +69,6 @@ pub(super) struct Buffer {
     indexed: BTreeMap<(MapId, u64), Indexed>,
     reads: Reads,
     undo: Vec<(MapId, Undo)>,
-    /// The position of the first of `undo`. Earlier writes are committed.
-    base: usize,
     bytes: usize,
     /// The bytes of all buffers of the peer.
     total: Arc<AtomicUsize>,
@@ -81,10 +76,6 @@ pub(super) struct Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if !self.is_strict && self.has_writes() {
-            // 0.1.1 wrote them at once, so its programs may never commit.
-            tracing::warn!("a SQL block has ended without COMMIT, so its inserts are not written");
-        }
         self.total.fetch_sub(self.bytes, Relaxed);
     }
 }
@@ -124,7 +115,7 @@ impl Buffer {
 
     fn reset(&mut self) -> BTreeMap<MapId, Table> {
         self.total.fetch_sub(std::mem::take(&mut self.bytes), Relaxed);
-        self.base += std::mem::take(&mut self.undo).len();
+        self.undo.clear();
         self.indexed.clear();
         std::mem::take(&mut self.tables)
     }
@@ -180,12 +171,6 @@ impl Buffer {
         indexed.add((map, columns), &table.written, keys);
         indexed.logged = self.undo.len();
         indexed.find(search)
-    }
-
-    /// Whether it is to be committed before it takes more, because 0.1.1 has no limit.
-    pub(super) fn is_due(&self) -> bool {
-        let is_full = self.bytes + SPARE_BYTES > MAX_BYTES || self.total.load(Relaxed) + SPARE_BYTES > MAX_PEER_BYTES;
-        is_full && !self.is_strict && self.has_writes()
     }
 
     pub(super) fn has_scanned(&self, map: MapId, partition: SlotRange) -> bool {
@@ -246,14 +231,12 @@ impl Buffer {
     }
 
     pub(super) fn position(&self) -> usize {
-        self.base + self.undo.len()
+        self.undo.len()
     }
 
     /// What was read stays, since the client may act on it.
-    pub(super) fn roll_back_to(&mut self, position: usize) -> bool {
-        for (map, undo) in
-            self.undo.split_off(position.saturating_sub(self.base).min(self.undo.len())).into_iter().rev()
-        {
+    pub(super) fn roll_back_to(&mut self, position: usize) {
+        for (map, undo) in self.undo.split_off(position.min(self.undo.len())).into_iter().rev() {
             let Some(written) = self.tables.get_mut(&map).map(|table| Arc::make_mut(&mut table.written)) else {
                 continue;
             };
@@ -265,47 +248,25 @@ impl Buffer {
             }
         }
         self.indexed.clear();
-        position >= self.base
-    }
-
-    /// A transaction that is not strict may go on after a commit. It then still depends on what it has read and has not
-    /// changed itself.
-    fn keep_reads(&mut self, tables: &BTreeMap<MapId, Table>) {
-        for Table { map, written, read, seen } in tables.values() {
-            let kept = self.table(map);
-            kept.read = read.clone();
-            kept.read.retain(|key, _| !written.entries.contains_key(key));
-            kept.seen = if written.entries.is_empty() { seen.clone() } else { BTreeMap::new() };
-            let bytes: usize = kept.read.keys().map(|key| ENTRY_BYTES + key.len()).sum();
-            self.bytes += bytes;
-            self.total.fetch_add(bytes, Relaxed);
-        }
     }
 
     /// Moves the writes into a commit, with what they depend on.
     pub(super) fn drain_into(&mut self, changes: &mut Changes) -> Result<()> {
-        let (checks_reads, reads) = (self.is_strict || self.uses_snapshot, self.reads);
         let tables = self.reset();
-        if !self.is_strict {
-            self.keep_reads(&tables);
-        }
         let writes = tables.values().any(|it| !it.written.entries.is_empty() || !it.written.appended.is_empty());
-        match reads {
+        match self.reads {
             _ if !writes => return Ok(()),
-            Reads::Contradicted if checks_reads => return Err(conflict("a row has changed between two reads")),
-            Reads::Repartitioned if checks_reads => return Err(conflict("a scanned partition was split or merged")),
-            Reads::Forgotten if checks_reads => {
+            Reads::Contradicted => return Err(conflict("a row has changed between two reads")),
+            Reads::Repartitioned => return Err(conflict("a scanned partition was split or merged")),
+            Reads::Forgotten => {
                 return Err(too_large(format!(
                     "the keys read before the first write exceed {} MiB",
                     MAX_READ_BYTES >> 20
                 )));
             }
-            _ => {}
+            Reads::Noted => {}
         }
-        for Table { map, written, mut read, mut seen } in tables.into_values() {
-            if !checks_reads {
-                (read, seen) = Default::default();
-            }
+        for Table { map, written, mut read, seen } in tables.into_values() {
             let Written { entries, appended } = Arc::unwrap_or_clone(written);
             for (key, (condition, value)) in entries {
                 changes.change(&map, Change { condition: read.remove(&key).unwrap_or(condition), key, value });

@@ -211,9 +211,6 @@ impl RowStore for Open {
     }
 
     async fn change(&self, map: &str, codec: MapCodec, changes: Vec<Change>) -> keystead_stream::Result<Vec<usize>> {
-        if self.shared.buffer.lock().is_due() {
-            self.commit().await?;
-        }
         self.on(map, |node, map| async move {
             let inserts = || changes.iter().enumerate().filter(|(_, change)| change.expected == Expected::Absent);
             let is_unknown = |key: &&Bytes| self.shared.buffer.lock().exists(map.id, key).is_none();
@@ -256,14 +253,6 @@ impl Transaction for Open {
         self.shared.buffer.lock().uses_snapshot = true;
     }
 
-    fn make_strict(&self) {
-        self.shared.buffer.lock().is_strict = true;
-    }
-
-    fn is_strict(&self) -> bool {
-        self.shared.buffer.lock().is_strict
-    }
-
     fn has_writes(&self) -> bool {
         self.shared.buffer.lock().has_writes()
     }
@@ -272,8 +261,8 @@ impl Transaction for Open {
         self.shared.buffer.lock().position()
     }
 
-    fn roll_back_to(&self, position: usize) -> bool {
-        self.shared.buffer.lock().roll_back_to(position)
+    fn roll_back_to(&self, position: usize) {
+        self.shared.buffer.lock().roll_back_to(position);
     }
 
     fn forget(&self, map: &str) {
@@ -316,7 +305,6 @@ impl Transaction for Open {
     }
 
     async fn clear(&self, map: &str) -> keystead_stream::Result<()> {
-        self.make_strict();
         self.on(map, |node, map| async move {
             let delete = |keys: Vec<Bytes>| {
                 let changes =
@@ -343,7 +331,7 @@ impl Transaction for Open {
             let mut changes = Changes::new(node.snapshots.links().clone());
             self.shared.buffer.lock().drain_into(&mut changes)?;
             let is_committed = changes.commit(host.random_id()).await?;
-            // If it goes on, it must see these writes.
+            // An open portal may outlive the transaction, and must not keep its snapshot.
             self.shared.snapshot.lock().await.take();
             is_committed.then_some(()).ok_or_else(|| conflict("what the transaction has read has changed"))
         })

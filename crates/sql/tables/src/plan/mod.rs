@@ -19,7 +19,6 @@ use crate::writer::Work;
 use crate::{Gate, Need, Target};
 use keystead_sql_streaming::budget::{Budget, size, within};
 use keystead_sql_streaming::data::{Column, Row, SqlType, Value};
-use keystead_sql_streaming::tables::managed;
 use keystead_stream::{Result, Timestamp};
 use operand::Arguments;
 use std::sync::Arc;
@@ -136,8 +135,6 @@ impl Direct {
             let map = plan.target.map();
             let need = if plan.is_write() { Need::Write(map) } else { Need::Read(map) };
             let (store, rows) = (self.gate.open(need)?, self.gate.rows(need)?);
-            let is_table = managed::is_managed(&plan.target.table);
-            self.gate.transaction().into_iter().filter(|_| is_table).for_each(|it| it.make_strict());
             let now = Timestamp(store.clock_ms().cast_signed());
             let arguments = Arguments { template, parameters, now, copied: Room::default() };
             let answer = match &plan.body {

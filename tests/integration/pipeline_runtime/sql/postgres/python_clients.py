@@ -166,7 +166,6 @@ def check_rollback() -> None:
             (f"BEGIN; {write}; ABORT", 1),
             (f"BEGIN; {write}; SAVEPOINT a; ROLLBACK TO a; COMMIT", 0),
             (f"BEGIN; SAVEPOINT a; {write}; ROLLBACK TO a; ROLLBACK", 2),
-            (f"BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY; {write}; COMMIT", 1),
         ]:
             notices.clear()
             db.execute(script)
@@ -182,8 +181,6 @@ def answers(db: psycopg.Connection, cases: list[tuple[str, list]]) -> None:
 def check_retained() -> None:
     """Keystead 0.1.1 accepts these, and PostgreSQL does not."""
     with psycopg.connect(URL, autocommit=True) as db:
-        malformed = ["BEGIN IMMEDIATE", "BEGIN STATEMENT", "ROLLBACK TO a", "COMMIT a", "DISCARD", "DEALLOCATE a 1"]
-        same([statement for statement in malformed if refusal(db, statement)], [])
         cases = [
             ("SELECT value FROM information_schema.df_settings WHERE name LIKE '%.default_schema'", [("public",)]),
             ("SELECT has_table_privilege('bob', 'people', 'insert') FROM pg_am LIMIT 1", [(True,)]),

@@ -187,27 +187,35 @@ def definitions_take_effect_at_once() -> None:
     same(len(notices), 1)
 
 
-def the_blocks_of_0_1_1_are_still_accepted() -> None:
-    one.execute("CREATE TABLE old (k INT, v INT, PRIMARY KEY (k) NOT ENFORCED) WITH ('connector' = 'keystead')")
-    one.execute("BEGIN; INSERT INTO old VALUES (1, 1); ROLLBACK; BEGIN; INSERT INTO old VALUES (2, 2)")
-    same((rows(one, "SELECT * FROM old"), state(one.execute, "SELECT 1 / 0")), ([(2, 2)], "22000"))
-    two.execute("INSERT INTO old VALUES (3, 3)")
-    one.execute("INSERT INTO old VALUES (4, 4); COMMIT")
-    same(rows(two, "SELECT k FROM old ORDER BY k"), [(2,), (3,), (4,)])
-    # The insert into another system commits the rows before it, but not what was read.
+def declared_maps_have_the_same_rules() -> None:
+    one.execute("CREATE TABLE kept (k INT, v INT, PRIMARY KEY (k) NOT ENFORCED) WITH ('connector' = 'keystead')")
     one.execute("CREATE TABLE away (k INT) WITH ('connector' = 'blackhole')")
-    one.execute("CREATE TABLE seen (k INT, PRIMARY KEY (k) NOT ENFORCED) WITH ('connector' = 'keystead')")
-    one.execute("INSERT INTO seen VALUES (1)")
-    one.execute("BEGIN; SELECT * FROM seen WHERE k = 1; INSERT INTO old VALUES (5, 5); INSERT INTO away VALUES (1)")
-    same(rows(two, "SELECT v FROM old WHERE k = 5"), [(5,)])
-    two.execute("DELETE FROM seen WHERE k = 1")
-    one.execute("SAVEPOINT a")
-    same(state(one.execute, "INSERT INTO accounts VALUES (1, 'x', 'no number')"), "22000")
-    same(state(one.execute, "SELECT 1"), "25P02")
-    same(state(one.execute, "ROLLBACK TO a; DELETE FROM accounts WHERE id = 2; COMMIT"), "40001")
+    one.execute("INSERT INTO kept VALUES (0, 0)")
+    for mistake, expected in [
+        ("SELECT 1 / 0", "22000"),
+        ("ROLLBACK TO unknown", "3B001"),
+        ("COMMIT now", "42601"),
+        ("ROLLBACK all", "42601"),
+        ("INSERT INTO kept /*+ OPTIONS('map' = 'kept') */ VALUES (1, 2)", "42000"),
+    ]:
+        one.execute("BEGIN; INSERT INTO kept VALUES (1, 1)")
+        same((mistake, state(one.execute, mistake), state(one.execute, "SELECT 1")), (mistake, expected, "25P02"))
+        same(one.execute("COMMIT").statusmessage, "ROLLBACK")
+    same((state(one.execute, "BEGIN IMMEDIATE"), one.info.transaction_status), ("42601", TransactionStatus.IDLE))
+    same(state(one.execute, "ROLLBACK TO unknown"), "25P01")
+    for write in ["INSERT INTO kept VALUES (1, 1)", "INSERT INTO away VALUES (1)", "DROP TABLE away"]:
+        same(state(one.execute, f"BEGIN READ ONLY; {write}"), "25006")
+        one.execute("ROLLBACK")
+    # A pipeline does not commit the rows before it.
     notices.clear()
-    one.execute("BEGIN; INSERT INTO away VALUES (1); ROLLBACK")
-    same(len(notices), 1)
+    one.execute("BEGIN; INSERT INTO kept VALUES (1, 1); INSERT INTO away VALUES (1)")
+    same(rows(two, "SELECT * FROM kept"), [(0, 0)])
+    one.execute("ROLLBACK")
+    same((rows(two, "SELECT * FROM kept"), len(notices)), ([(0, 0)], 1))
+    one.execute("BEGIN; SELECT * FROM kept WHERE k = 0")
+    two.execute("INSERT INTO kept VALUES (0, 7)")
+    same(state(one.execute, "INSERT INTO kept VALUES (1, 1); COMMIT"), "40001")
+    same(rows(two, "SELECT * FROM kept"), [(0, 7)])
 
 
 def a_batch_pipeline_reads_for_its_block() -> None:
@@ -260,7 +268,7 @@ for check in [
     concurrent_blocks_keep_a_limit_and_the_sum,
     a_transaction_can_be_larger_than_a_log_entry,
     definitions_take_effect_at_once,
-    the_blocks_of_0_1_1_are_still_accepted,
+    declared_maps_have_the_same_rules,
     a_batch_pipeline_reads_for_its_block,
     a_cancelled_commit_does_not_pass_for_a_rollback,
 ]:

@@ -34,7 +34,7 @@ pub(super) struct Permitted {
     pub(super) run: Option<u32>,
     /// Whether it has the rules of 0.1.1 for the sake of a running job.
     pub(super) is_downgraded: bool,
-    /// Whether it is part of a batch query, which leaves an open transaction as it is.
+    /// Whether it is part of a batch query, whose reads count for an open transaction.
     is_batch: bool,
 }
 
@@ -72,19 +72,6 @@ impl Guard {
     /// A copy for one query, whose scans do not show the writes of later statements.
     pub(crate) fn frozen(&self) -> Self {
         Guard { transaction: self.transaction.as_ref().map(|it| it.frozen()), ..self.clone() }
-    }
-
-    /// A block that uses a table without a connector does not come from a program for 0.1.1.
-    pub(crate) fn note_use(&self, table: &Table) {
-        self.transaction.iter().filter(|_| managed::is_managed(table)).for_each(|it| it.make_strict());
-    }
-
-    /// A job sees no uncommitted rows. In 0.1.1 it saw those of earlier statements, so such rows are committed.
-    async fn before_job(&self) -> Result<()> {
-        match self.transaction.as_ref().filter(|it| !it.is_strict() && it.has_writes()) {
-            Some(transaction) => Ok(transaction.commit().await?),
-            None => Ok(()),
-        }
     }
 
     pub(crate) fn check(&self, role: Role, resource: &Resource) -> Result<()> {
@@ -206,7 +193,6 @@ impl Guard {
     ) -> Result<()> {
         self.check_all(&plan.needs)?;
         self.check(Role::Admin, &pipeline(name))?;
-        self.before_job().await?;
         let mut arguments = job::arguments(plan, None)?;
         if let Some(launched) = self.host.job_arguments(name) {
             on_large_stack(|| {

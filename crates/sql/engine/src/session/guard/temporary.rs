@@ -47,7 +47,6 @@ impl Guard {
             _ => None,
         });
         for table in tables.filter(|table| self.transaction.is_some() && table.connector() == MAP_CONNECTOR) {
-            self.note_use(table);
             let format = MapFormat::new(table)?;
             // The first INSERT creates a table's map.
             let partitions = if self.any_store()?.has_map(format.map()) { self.partitions()? } else { Vec::new() };
@@ -66,9 +65,8 @@ impl Guard {
 
     pub(in crate::session) async fn launch_temporary(&self, plan: &Permitted) -> Result<Temporary> {
         let pipeline = self.temporary(RESULT, plan.needs.clone())?;
-        match plan.is_batch {
-            true => self.note_scans(plan).await?,
-            false => self.before_job().await?,
+        if plan.is_batch {
+            self.note_scans(plan).await?;
         }
         self.host.launch(&pipeline.name, job::arguments(plan, Some(&pipeline.lease.owner))?).await.map(|()| pipeline)
     }

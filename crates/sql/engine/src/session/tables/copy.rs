@@ -27,7 +27,6 @@ impl Session {
         let targets = planner.targets(&copy.columns)?;
         let mut writer = self.writer(&copy.table, &objects, planner.plain_rule(), Vec::new()).await?;
         writer.fallbacks = planner.fallbacks(|at| targets.contains(&at))?;
-        self.shared.host.transaction.iter().for_each(|transaction| transaction.make_strict());
         let columns = targets.iter().map(|at| entry.table.columns[*at].clone()).collect();
         Ok(CopyIn { reader: Reader::new(copy.options.clone(), columns).for_table(&entry.table), writer, targets })
     }

@@ -185,7 +185,6 @@ impl Session {
     /// Checks the role before anything is said about the table's columns.
     pub(in crate::session) fn writable<'a>(&self, name: &Name, objects: &'a Objects) -> Result<&'a TableEntry> {
         let entry = objects.grid_table(name)?;
-        self.shared.host.note_use(&entry.table);
         self.shared.host.store(Role::Write, MapFormat::new(&entry.table)?.map()).map(|_| entry)
     }
 

@@ -29,10 +29,7 @@ impl Error {
 
     /// Whether the query may be valid, with syntax, types, functions or implied casts that the interpreter lacks.
     pub fn may_be_valid(&self) -> bool {
-        matches!(
-            self,
-            Error::State("0A000" | "42601" | "42883" | "42804" | "42702" | "42703" | "42704" | "22P02" | "22003", _)
-        )
+        matches!(self, Error::State("0A000" | "42601" | "42883" | "42804" | "42703" | "42704" | "22007" | "22003", _))
     }
 }
 

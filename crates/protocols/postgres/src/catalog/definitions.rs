@@ -10,11 +10,7 @@ pub(crate) struct Definition {
     pub(crate) class: Class,
 }
 
-/// A view of 0.1.1 that only DataFusion can fill.
-pub const DF_SETTINGS: &str = "df_settings";
-const DF_SETTINGS_LINE: &str = "12999|information_schema|df_settings|v|name:text value:text description:text";
-
-/// The tables of `pg_catalog` that 0.1.1 lacks. Without a schema, such a name means the grid's object if there is one.
+/// Without a schema, these names mean the grid's object if there is one.
 pub(crate) const YIELDING: [&str; 12] = [
     "pg_available_extensions",
     "pg_indexes",
@@ -30,9 +26,8 @@ pub(crate) const YIELDING: [&str; 12] = [
     "pg_user",
 ];
 
-static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    include_str!("../../data/relations.txt").lines().skip(1).chain([DF_SETTINGS_LINE]).filter_map(read).collect()
-});
+static DEFINITIONS: LazyLock<Vec<Definition>> =
+    LazyLock::new(|| include_str!("../../data/relations.txt").lines().skip(1).filter_map(read).collect());
 
 fn read(line: &'static str) -> Option<Definition> {
     let [oid, schema, name, kind, columns] = Vec::from_iter(line.split('|')).try_into().ok()?;
@@ -40,26 +35,19 @@ fn read(line: &'static str) -> Option<Definition> {
         let (name, ty) = column.trim_end_matches('!').split_once(':')?;
         Some(Attribute {
             name: name.to_owned(),
-            // As in 0.1.1. It can still be compared with Postgres' 'YES' and 'NO'.
-            ty: if name == "is_deterministic" { Type::BOOL } else { Type::named(ty)? },
+            ty: Type::named(ty)?,
             modifier: -1,
             is_required: column.ends_with('!'),
             ..Attribute::default()
         })
     };
-    let retained =
-        include_str!("../../data/retained.txt").lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('|'));
     let view = include_str!("views.sql").split_once(&format!("CREATE VIEW {name} AS\n"));
     let class = Class {
         oid: oid.parse().ok()?,
         schema: SCHEMAS.iter().find(|(_, name)| *name == schema)?.0,
         name: name.to_owned(),
         kind: if kind == "v" { Kind::View } else { Kind::Table },
-        columns: columns
-            .split(' ')
-            .chain(retained.unwrap_or_default().split_whitespace())
-            .map(attribute)
-            .collect::<Option<_>>()?,
+        columns: columns.split(' ').map(attribute).collect::<Option<_>>()?,
         query: view.and_then(|(_, rest)| rest.split(';').next()).map(str::to_owned),
         ..Class::default()
     };

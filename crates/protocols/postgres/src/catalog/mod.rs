@@ -6,9 +6,9 @@ mod names;
 mod tables;
 
 pub(crate) use cell::Cell;
-pub use definitions::DF_SETTINGS;
 pub(crate) use definitions::{Definition, YIELDING, definition, definitions};
 pub(crate) use names::qualified;
+pub use tables::has_collation;
 
 use crate::Type;
 use crate::functions::patterns::Patterns;
@@ -168,7 +168,7 @@ impl Snapshot {
         Snapshot { classes: Arc::new(classes), connection, settings, supplied: Supplied::new() }
     }
 
-    /// Gives rows to a table that would be empty. Its other columns are `NULL`.
+    /// Gives rows to a table that would be empty. Its other columns are `NULL`, and those that it lacks are left out.
     pub fn supply(&mut self, table: &'static str, columns: Vec<Column>, rows: Vec<Row>) {
         self.supplied.insert(table, Arc::new((columns, rows)));
     }

@@ -16,6 +16,13 @@ const HEAP: i64 = 2;
 const BTREE: i64 = 403;
 const DATABASE_OID: i64 = 5;
 const TABLESPACE: i64 = 1_663;
+/// Each with its oid and provider. All of them compare bytes.
+const COLLATIONS: [(i64, &str, &str); 3] = [(100, "default", "d"), (950, "C", "c"), (951, "POSIX", "c")];
+
+/// Whether `COLLATE` takes this name.
+pub fn has_collation(name: &str) -> bool {
+    COLLATIONS.iter().any(|(_, known, _)| *known == name)
+}
 
 /// Some of a row's columns. The others are `NULL`, or zero, false or empty where they cannot be.
 type Cells<'a> = Vec<(&'a str, Value)>;
@@ -116,9 +123,7 @@ impl Catalog {
                 row! { oid: BTREE, amname: "btree", amtype: "i" },
             ]),
             "pg_tablespace" => table.filled([row! { oid: TABLESPACE, spcname: "pg_default", spcowner: OWNER }]),
-            "pg_collation" => {
-                table.filled([(100, "default", "d"), (950, "C", "c"), (951, "POSIX", "c")].map(pg_collation))
-            }
+            "pg_collation" => table.filled(COLLATIONS.map(pg_collation)),
             "pg_database" => table.filled([row! {
                 oid: DATABASE_OID, datname: DATABASE, datdba: OWNER, encoding: UTF8, datlocprovider: "c",
                 datallowconn: true, datconnlimit: -1, dattablespace: TABLESPACE, datcollate: "C", datctype: "C",
@@ -134,8 +139,17 @@ impl Catalog {
                 let Some((columns, rows)) = self.supplied.get(name).map(|given| &**given) else {
                     return Ok(Rc::default());
                 };
-                let names = || columns.iter().map(|column| column.name.as_str());
-                table.filled(rows.iter().map(|row| names().zip(row.iter().cloned()).collect()))
+                let mut known = Vec::from_iter(columns.iter().enumerate());
+                known.retain(|(_, column)| table.position(&column.name).is_ok());
+                // `information_schema` has no booleans.
+                let cell = |value: &Value| match value {
+                    Value::Bool(truth) => Value::Text(if *truth { "YES" } else { "NO" }.to_owned()),
+                    other => other.clone(),
+                };
+                table.filled(
+                    rows.iter()
+                        .map(|row| known.iter().map(|(at, column)| (column.name.as_str(), cell(&row[*at]))).collect()),
+                )
             }
         }
     }

@@ -11,7 +11,7 @@ FROM pg_authid;
 
 CREATE VIEW pg_tables AS
 SELECT relnamespace::regnamespace AS schemaname, relname AS tablename, current_user AS tableowner,
-  relhasindex AS hasindexes, relhasindex AS hasindex, false AS hasrules, false AS hastriggers, false AS rowsecurity
+  relhasindex AS hasindexes, false AS hasrules, false AS hastriggers, false AS rowsecurity
 FROM pg_class WHERE relkind = 'r';
 
 CREATE VIEW pg_views AS
@@ -33,7 +33,7 @@ SELECT oid AS relid, 'public' AS schemaname, relname
 FROM pg_class WHERE relkind IN ('r', 'm') AND relnamespace = 'public'::regnamespace;
 
 CREATE VIEW pg_stat_gssapi AS
-SELECT pg_backend_pid() AS pid, false AS gss_authenticated, false AS encrypted, false AS credentials_delegated;
+SELECT pg_backend_pid() AS pid, false AS gss_authenticated, false AS encrypted;
 
 CREATE VIEW schemata AS
 SELECT current_catalog AS catalog_name, nspname AS schema_name, current_user AS schema_owner FROM pg_namespace;
@@ -74,7 +74,7 @@ LEFT JOIN (
 CREATE VIEW views AS
 SELECT current_catalog AS table_catalog, schemaname AS table_schema, viewname AS table_name,
   definition AS view_definition, 'NONE' AS check_option, 'NO' AS is_updatable, 'NO' AS is_insertable_into,
-  'NO' AS is_trigger_updatable, 'NO' AS is_trigger_deletable, 'NO' AS is_trigger_insertable_into, definition
+  'NO' AS is_trigger_updatable, 'NO' AS is_trigger_deletable, 'NO' AS is_trigger_insertable_into
 FROM pg_views;
 
 CREATE VIEW table_constraints AS

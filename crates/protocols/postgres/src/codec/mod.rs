@@ -79,7 +79,8 @@ fn utf8(bytes: &[u8]) -> Result<&str> {
 }
 
 fn malformed(text: &str, ty: Type) -> Error {
-    Error::new("22P02", format!("invalid input syntax for type {ty}: {}", quoted(text)))
+    let is_time = matches!(ty, Type::DATE | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL);
+    Error::new(if is_time { "22007" } else { "22P02" }, format!("invalid input syntax for type {ty}: {}", quoted(text)))
 }
 
 fn element_of(array: &SqlType) -> &SqlType {

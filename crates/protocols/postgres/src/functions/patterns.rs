@@ -1,6 +1,6 @@
 //! Regular expressions and `LIKE`.
 
-use crate::Result;
+use crate::{Error, Result};
 use keystead_sql_streaming::functions::postgres::Pattern;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -24,12 +24,14 @@ impl Patterns {
     }
 }
 
-/// The regular expression for a pattern of `LIKE`. As in 0.1.1, an escape at the end stands for itself.
-pub(crate) fn of_like(pattern: &str, escape: &str) -> String {
+/// The regular expression for a pattern of `LIKE`.
+pub(crate) fn of_like(pattern: &str, escape: &str) -> Result<String> {
     let (mut regex, mut letters) = ("^".to_owned(), pattern.chars());
     while let Some(letter) = letters.next() {
         let plain = match letter {
-            _ if escape.starts_with(letter) => letters.next().unwrap_or(letter),
+            _ if escape.starts_with(letter) => {
+                letters.next().ok_or_else(|| Error::new("22025", "LIKE pattern must not end with escape character"))?
+            }
             '%' | '_' => {
                 regex.push_str(if letter == '%' { ".*" } else { "." });
                 continue;
@@ -38,5 +40,5 @@ pub(crate) fn of_like(pattern: &str, escape: &str) -> String {
         };
         regex.extend("\\.+*?()|[]{}^$".contains(plain).then_some('\\').into_iter().chain([plain]));
     }
-    regex + "$"
+    Ok(regex + "$")
 }

@@ -17,22 +17,15 @@ pub(super) fn unknown(name: &str, arguments: &[Bound]) -> Error {
     Error::new("42883", format!("a query of pg_catalog has no function {name}({types})"))
 }
 
-/// Postgres refuses arithmetic of oids, and constants that outgrow `integer`. As in 0.1.1, both give a `bigint`.
-/// So does a constant that may take a column out of range, as the type is fixed before the rows are read.
+/// Arithmetic of two integers. That of constants gives a constant, unless it fails.
 fn calculation(operator: &str, ty: Type, operands: Vec<Bound>) -> Option<Bound> {
-    let typed = |ty| Some(Bound::apply(ty, operands.clone(), operators::arithmetic(operator, ty)?));
-    let own = typed(if ty.is_oid() { Type::INT8 } else { ty })?;
-    if operands.iter().any(|operand| operand.origin != Origin::Constant) {
-        let may_overflow = |constant: &Bound| match operator {
-            "*" | "<<" => true,
-            "+" | "-" => matches!(constant.value(), Ok(Value::Int(number)) if i16::try_from(number).is_err()),
-            _ => false,
-        };
-        let is_wide = operands.iter().filter(|operand| operand.origin == Origin::Constant).any(may_overflow);
-        return if is_wide { typed(Type::INT8) } else { Some(own) };
+    let is_constant = operands.iter().all(|operand| operand.origin == Origin::Constant);
+    let kernel = operators::arithmetic(operator, ty).filter(|_| !ty.is_oid())?;
+    let bound = Bound::apply(ty, operands, kernel);
+    if is_constant && let Ok(value) = bound.value() {
+        return Some(Bound::constant(value, ty));
     }
-    let folded = |bound: &Bound| Some(Bound::constant(bound.value().ok()?, bound.ty));
-    folded(&own).or_else(|| folded(&typed(Type::INT8)?)).or(Some(own))
+    Some(bound)
 }
 
 impl Binder {

@@ -67,11 +67,6 @@ impl Binder {
             Expr::Cast(inner, ty) => match self.expr(inner)? {
                 // Such an array still starts at 0, and only the type records that.
                 vector if vector.ty.is_vector() && vector.ty.element() == ty.element() => Ok(vector),
-                // As in 0.1.1, a missing object in a condition matches nothing.
-                name if ty.is_reference() && self.scope.calls.is_none() => match self.cast(name, *ty) {
-                    Err(Error::State("42P01" | "42704", _)) => Ok(Bound::constant(Value::Null, *ty)),
-                    cast => cast,
-                },
                 bound => self.cast(bound, *ty),
             },
             Expr::Case { operand, branches, default } => self.case(operand.as_deref(), branches, default),
@@ -118,13 +113,11 @@ impl Binder {
             (Usage::Array, [(_, ty)]) => array_of(*ty)?,
             _ => return Err(Error::new("42601", "subquery must return only one column")),
         };
-        // As in 0.1.1, a selected subquery may have more rows, if it says which is the first.
-        let takes_first = !query.order.is_empty() && self.scope.calls.is_some();
         Ok(Bound::new(ty, move || match (usage, &(relation.run)()?[..]) {
             (Usage::Exists, rows) => Ok(Value::Bool(!rows.is_empty())),
             (Usage::Array, rows) => Ok(Value::List(rows.iter().map(|row| row[0].clone()).collect())),
             (Usage::Scalar, []) => Ok(Value::Null),
-            (Usage::Scalar, [row, rest @ ..]) if rest.is_empty() || takes_first => Ok(row[0].clone()),
+            (Usage::Scalar, [row]) => Ok(row[0].clone()),
             (Usage::Scalar, _) => {
                 Err(Error::new("21000", "more than one row returned by a subquery used as an expression"))
             }

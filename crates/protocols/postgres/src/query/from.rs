@@ -90,9 +90,6 @@ impl Binder {
                 run: Rc::new(|| Err(Error::unsupported("a query of both pg_catalog and the grid's tables"))),
             });
         };
-        if name == catalog::DF_SETTINGS {
-            return Err(Error::unsupported(format!("such a query of {name}")));
-        }
         let columns = table.class.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         let catalog = self.catalog.clone();
         Ok(Relation { columns, run: Rc::new(move || catalog.rows(table)) })

@@ -48,7 +48,8 @@ fn matching(catalog: Rc<Catalog>, operator: &str) -> Kernel {
         if values.iter().any(Value::is_null) {
             return Ok(Value::Null);
         }
-        let like = is_like.then(|| patterns::of_like(text(&values[1]), values.get(2).map_or("\\", text)));
+        let like =
+            is_like.then(|| patterns::of_like(text(&values[1]), values.get(2).map_or("\\", text))).transpose()?;
         let pattern = catalog.patterns.get(like.as_deref().unwrap_or(text(&values[1])), ignores_case)?;
         Ok(Value::Bool(pattern.is_match(text(&values[0]))? != is_negated))
     })

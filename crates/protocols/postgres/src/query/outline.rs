@@ -17,7 +17,7 @@ pub struct Outline {
     pub reads_objects: bool,
     /// Whether it may ask for their columns.
     pub reads_columns: bool,
-    /// Whether 0.1.1 reads it in Keystead's dialect, where the words of the catalogue may be a user's names.
+    /// Whether it may be in Keystead's dialect, where the words of the catalogue may be a user's names.
     pub may_be_own: bool,
     /// The tables of `pg_catalog` that it names in a way that can also mean one of the grid's objects.
     pub contested: Vec<String>,
@@ -53,7 +53,7 @@ fn table_starts(parser: &Parser<'_>) -> BTreeSet<usize> {
     starts
 }
 
-/// Whether a word has made a query one of the catalogue in every release.
+/// Whether a word makes a query one of the catalogue, whatever the grid's objects are.
 fn is_reserved(parser: &Parser<'_>, at: usize, word: &str) -> bool {
     const FUNCTIONS: [&str; 5] = ["current_database", "current_schema", "current_schemas", "pg_backend_pid", "version"];
     match parser.unquoted(at + 1) {

@@ -147,7 +147,10 @@ impl Parser<'_> {
                 self.expect("]").map(|()| Expr::call("[]", operands))
             }
             // Every collation compares bytes.
-            _ => self.path().map(|_| expr),
+            _ => match self.path()?.pop().unwrap_or_default() {
+                name if crate::catalog::has_collation(&name) => Ok(expr),
+                name => Err(Error::missing("42704", "collation", &name)),
+            },
         }
     }
 

@@ -36,7 +36,7 @@ async fn drivers_reflect_bind_and_read() {
         return;
     }
     let path = |rest: &str| format!("{installed}/{rest}");
-    let checks = ["sqlalchemy", "asyncpg", "duckdb", "copy", "limits", "rollback", "retained", "shadowing"];
+    let checks = ["sqlalchemy", "asyncpg", "duckdb", "copy", "limits", "rollback", "catalogue", "shadowing"];
     against_peer(Command::new(path("bin/python")).arg("python_clients.py"), &checks).await;
     against_peer(Command::new("java").args(["-cp", &path("jars/*"), "Jdbc.java"]), &[]).await;
     against_peer(Command::new("node").arg("node_postgres.js").env("NODE_PATH", path("node_modules")), &[]).await;

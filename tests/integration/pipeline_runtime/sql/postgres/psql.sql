@@ -67,6 +67,30 @@ SELECT (SELECT oid FROM pg_class);
 \echo :SQLSTATE
 SELECT nothing FROM pg_class;
 \echo :SQLSTATE
+SELECT value FROM information_schema.df_settings;
+\echo :SQLSTATE
+SELECT hasindex FROM pg_tables;
+\echo :SQLSTATE
+SELECT daticurules FROM pg_database;
+\echo :SQLSTATE
+SELECT 1024 * 1024 * 4096 FROM pg_am;
+\echo :SQLSTATE
+SELECT typlen * 1073741824 FROM pg_type WHERE oid = 20;
+\echo :SQLSTATE
+SELECT amname COLLATE "nowhere" FROM pg_am;
+\echo :SQLSTATE
+SELECT min(oid) FROM (SELECT a.oid, n.oid FROM pg_am a, pg_namespace n) t;
+\echo :SQLSTATE
+SELECT 1 FROM pg_am UNION SELECT 'a';
+\echo :SQLSTATE
+SELECT amname FROM pg_am WHERE amname LIKE 'h!' ESCAPE '!';
+\echo :SQLSTATE
+SELECT relname FROM pg_class WHERE oid = 'nobody'::regclass;
+\echo :SQLSTATE
+SELECT 1.5 FROM pg_attribute WHERE atttypid = 'nothing'::regtype;
+\echo :SQLSTATE
+SELECT (SELECT oid FROM pg_am ORDER BY oid);
+\echo :SQLSTATE
 \echo transactions and settings
 \t on
 SAVEPOINT a;

@@ -178,38 +178,23 @@ def answers(db: psycopg.Connection, cases: list[tuple[str, list]]) -> None:
     same([case for case in found if case[1] != case[2]], [])
 
 
-def check_retained() -> None:
-    """Keystead 0.1.1 accepts these, and PostgreSQL does not."""
+def check_catalogue() -> None:
+    """Privileges of other names on a grid without users, the list of functions, and results without rows."""
     with psycopg.connect(URL, autocommit=True) as db:
         cases = [
-            ("SELECT value FROM information_schema.df_settings WHERE name LIKE '%.default_schema'", [("public",)]),
             ("SELECT has_table_privilege('bob', 'people', 'insert') FROM pg_am LIMIT 1", [(True,)]),
             ("SELECT has_schema_privilege('bob', 'public', 'usage') FROM pg_am LIMIT 1", [(True,)]),
             ("SELECT has_database_privilege('bob', oid, 'create') FROM pg_database LIMIT 1", [(True,)]),
-            ("SELECT hasindex FROM pg_tables WHERE tablename = 'numbers'", [(False,)]),
-            ("SELECT daticurules FROM pg_database LIMIT 1", [(None,)]),
-            ("SELECT 1024 * 1024 * 4096, oid - 3 FROM pg_am WHERE oid = 2", [(2**32, -1)]),
-            ("SELECT 1_000 FROM pg_am LIMIT 1", [(1000,)]),
             ("SELECT proname, oid FROM pg_proc WHERE oid = 'now'::regproc", [("now", 1299)]),
             (
                 "SELECT routine_schema, parameter_name FROM information_schema.routines"
                 " JOIN information_schema.parameters USING (specific_name)"
-                " WHERE routine_name = 'upper' AND is_deterministic AND parameter_mode = 'IN'",
+                " WHERE routine_name = 'upper' AND is_deterministic = 'YES' AND parameter_mode = 'IN'",
                 [("public", "str")],
             ),
             ("SELECT count(*) > 300.5 FROM information_schema.routines", [(True,)]),
-            ('SELECT amname FROM pg_am WHERE oid = 2 ORDER BY amname COLLATE "en_US"', [("heap",)]),
-            ('SELECT amname COLLATE "en_US" FROM pg_am WHERE oid < 2.5', [("heap",)]),
-            ("SELECT min(oid) FROM (SELECT a.oid, n.oid FROM pg_am a, pg_namespace n) t", [(2,)]),
-            ("SELECT a.oid FROM pg_am a, pg_am b GROUP BY oid ORDER BY 1 LIMIT 1", [(2,)]),
-            ("SELECT 1 FROM pg_am UNION SELECT 'a' ORDER BY 1", [("1",), ("a",)]),
-            (r"SELECT 'a\' LIKE 'a\', amname LIKE 'heap\' FROM pg_am WHERE oid = 2", [(True, False)]),
-            ("SELECT typlen * 1073741824, typlen + 2147483647 FROM pg_type WHERE oid = 20", [(2**33, 2**31 + 7)]),
             ("SELECT version(), * FROM people ORDER BY id LIMIT 0", []),
             ("SELECT version(), id FROM people WHERE 1 = 0", []),
-            ("SELECT relname FROM pg_class WHERE oid IN ('nobody'::regclass, 'people'::regclass)", [("people",)]),
-            ("SELECT 1.5 FROM pg_attribute WHERE atttypid = 'hstore'::regtype", []),
-            ("SELECT (SELECT oid FROM pg_am ORDER BY oid)", [(2,)]),
         ]
         answers(db, cases)
 

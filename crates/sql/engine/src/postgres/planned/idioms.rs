@@ -20,7 +20,7 @@ const REFERENCES: [&str; 5] = ["regclass", "regtype", "regnamespace", "regrole",
 /// What an adapted query needs of the interpreter.
 #[derive(Default)]
 pub(super) struct Needs {
-    /// The functions that stand for casts, with names such as `::regclass::oid`. After a `?`, the object may be missing.
+    /// The functions that stand for casts, with names such as `::regclass::oid`.
     pub(super) casts: BTreeSet<String>,
     pub(super) keywords: bool,
 }
@@ -46,6 +46,14 @@ fn name_of(ty: &DataType) -> String {
 
 fn has_reference(expr: &Expr) -> bool {
     matches!(expr, Expr::Cast { expr, data_type, .. } if REFERENCES.contains(&name_of(data_type).as_str()) || has_reference(expr))
+}
+
+fn is_known(collation: &ast::ObjectName) -> bool {
+    collation
+        .0
+        .last()
+        .and_then(|part| part.as_ident())
+        .is_some_and(|name| keystead_pg::catalog::has_collation(&name.value))
 }
 
 fn column_name(expr: &Expr) -> Option<String> {
@@ -127,10 +135,6 @@ impl Needs {
         }
     }
 
-    fn equated(&mut self, operand: &mut Expr) {
-        self.reference(operand, "oid?");
-    }
-
     fn function(&mut self, function: &mut ast::Function) {
         function.name.0.drain(..function.name.0.len().saturating_sub(1));
         let name = function.name.to_string().to_lowercase();
@@ -165,13 +169,12 @@ impl VisitorMut for Needs {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
         match expr {
-            Expr::BinaryOp { left, op: Eq | NotEq, right } => {
-                [left, right].into_iter().for_each(|side| self.equated(side))
-            }
-            Expr::BinaryOp { left, op: Lt | LtEq | Gt | GtEq, right } => {
+            Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right } => {
                 [left, right].into_iter().for_each(|side| self.reference(side, "oid"))
             }
-            Expr::InList { expr, list, .. } => list.iter_mut().chain([&mut **expr]).for_each(|side| self.equated(side)),
+            Expr::InList { expr, list, .. } => {
+                list.iter_mut().chain([&mut **expr]).for_each(|side| self.reference(side, "oid"))
+            }
             Expr::BinaryOp { op, .. } => match op.to_string().as_str() {
                 "OPERATOR(~)" => *op = BinaryOperator::PGRegexMatch,
                 "OPERATOR(~*)" => *op = BinaryOperator::PGRegexIMatch,
@@ -195,7 +198,7 @@ impl VisitorMut for Needs {
             Expr::Identifier(name) if name.to_string().eq_ignore_ascii_case("current_schema") => {
                 *expr = call("current_schema", [])
             }
-            Expr::Collate { expr: inner, .. } => *expr = take(inner),
+            Expr::Collate { expr: inner, collation } if is_known(collation) => *expr = take(inner),
             _ => {}
         }
         if let Expr::AnyOp { left, compare_op, right, .. } = expr

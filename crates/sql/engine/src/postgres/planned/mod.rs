@@ -26,7 +26,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use datafusion::sql::sqlparser::{ast, parser};
 use idioms::{END_OF_NAME, KEYWORDS, Needs};
 use keystead_pg::Type;
-use keystead_pg::catalog::{Catalog, DATABASE, DF_SETTINGS, Snapshot};
+use keystead_pg::catalog::{Catalog, DATABASE, Snapshot};
 use keystead_pg::query::Plan;
 use keystead_pg::server::Running;
 use keystead_pg::server::values::Arguments;
@@ -148,7 +148,6 @@ fn context(query: &Query, needs: &Needs, shared: &Shared, snapshot: &Snapshot) -
         .map_err(failure)?;
     for (schema, name) in query.outline.tables.iter().chain(needs.keywords.then_some(&("pg_catalog", KEYWORDS))) {
         let (columns, rows) = match *name {
-            DF_SETTINGS => settings(&context),
             KEYWORDS => table(&format!("{name}()"), &catalog)?,
             _ => table(&format!("{schema}.{name}"), &catalog)?,
         };
@@ -189,17 +188,6 @@ pub(super) async fn with_routines(query: &Query, shared: &Shared, mut snapshot: 
     Ok(snapshot)
 }
 
-/// DataFusion's settings, with the schemas as a client finds them.
-fn settings(context: &SessionContext) -> (Vec<Column>, Vec<Row>) {
-    let config =
-        context.copied_config().with_default_catalog_and_schema(DATABASE, "public").with_information_schema(true);
-    let rows = config.options().entries().into_iter().chain(context.runtime_env().config_entries()).map(|entry| {
-        let value = entry.value.map_or(Value::Null, Value::Text);
-        vec![Value::Text(entry.key), value, Value::Text(entry.description.to_owned())]
-    });
-    (["name", "value", "description"].map(|name| Column::new(name, SqlType::String)).into(), rows.collect())
-}
-
 fn interpret(text: &str, catalog: &Rc<Catalog>, parameters: Vec<(Value, Type)>) -> Result<Plan> {
     Ok(keystead_pg::query::Query::parse(Parser::new(text))?.plan(catalog, parameters)?)
 }
@@ -236,8 +224,6 @@ impl Interpreted {
         };
         let marks = Vec::from_iter((1..=types.len()).map(|number| format!("${number}"))).join(", ");
         let text = match self.name.as_str() {
-            // Outside of a select list, a missing object is `NULL`.
-            cast if cast.ends_with('?') => format!("SELECT * FROM (VALUES ($1{})) t", cast.trim_end_matches('?')),
             cast if cast.starts_with("::") => format!("SELECT $1{cast}"),
             // DataFusion's `generate_series` takes no smaller type.
             name @ ("array_lower" | "array_upper") => format!("SELECT {name}({marks})::int8"),

@@ -111,6 +111,7 @@ impl Sql {
     /// Connects the engine to its node, and returns its gRPC service.
     pub(super) fn attach(&self, node: &Arc<Node>, limits: &Limits) -> Routes {
         self.host.attach(node.clone());
+        keystead_sql_host::migrate::review_views(node.clone(), self.engine.clone());
         keystead_sql_host::service::routes(node.clone(), node.access.clone(), self.engine.clone(), limits)
     }
 

@@ -11,6 +11,7 @@ pub mod functions;
 mod host;
 mod leases;
 mod login;
+pub mod migrate;
 mod push;
 mod rows;
 pub mod service;

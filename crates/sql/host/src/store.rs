@@ -87,6 +87,10 @@ impl Store for PeerHost {
         self.once(|node| async move { node.pipelines.replace(session::job::KIND, job, standby, define).await }).await
     }
 
+    async fn amend_job(&self, name: &str, old: &Json, new: &Json) -> session::Result<()> {
+        self.call(|node| async move { node.pipelines.amend(name, old, new).await }).await
+    }
+
     async fn replace_objects(&self, changes: &[(&str, Option<&str>, Option<&str>)]) -> session::Result<()> {
         let replace = &|view: &MetaView| {
             let rows = changes.iter().map(|(name, old, new)| catalog::replace(view, name, *old, *new));

@@ -22,6 +22,7 @@ mod pool;
 mod query;
 #[warn(missing_docs)]
 mod redis_stream;
+mod refusal;
 mod replace;
 mod runtime;
 mod savepoint;
@@ -45,6 +46,7 @@ pub use keystead_wire::report::{
 };
 pub use metrics::StageTotals;
 pub use redis_stream::{RedisEntry, RedisStream};
+pub use refusal::is_restoring_backup;
 pub use runtime::Kinds;
 pub use runtime::Runtime;
 pub use savepoint::SavepointSettings;

@@ -109,6 +109,7 @@ struct Running {
     _hub: Option<Task>,
     _checkpoints: Option<Task>,
     _loading: Option<Task>,
+    _refusing: Option<Task>,
     instances: BTreeMap<u32, (RunId, Task)>,
 }
 
@@ -235,12 +236,14 @@ impl Runtime {
         let checkpoints = scheduled.zip(self.myself.upgrade()).map(|(launched, runtime)| {
             spawn(savepoint::take_periodically(runtime, pipeline.row.clone(), launched.layout.clone()))
         });
+        let refusing = launched.as_ref().ok().and_then(|launched| self.fail_if_refused(&pipeline.row, launched));
         Running {
             revision: pipeline.revision,
             launched,
             _hub: hub,
             _checkpoints: checkpoints,
             _loading: loading,
+            _refusing: refusing.map(spawn),
             instances: BTreeMap::new(),
         }
     }

@@ -116,7 +116,7 @@ async fn an_insert_is_a_named_job_until_it_is_stopped() {
     assert_eq!((jobs.len(), &jobs[0]["job name"], &jobs[0]["status"]), (1, &json!("copy-ticks"), &json!("RUNNING")));
     let shown = client.pipelines().get("copy-ticks").show().await.expect("shown").info.arguments;
     let expected = json!({
-        "reads": ["ticks"], "writes": ["latest"], "secret_plan": "******", "corrected": true,
+        "reads": ["ticks"], "writes": ["latest"], "secret_plan": "******", "secret_fingerprint": "******",
         "statement": "INSERT INTO `latest` SELECT n FROM ticks",
     });
     assert_eq!(shown, expected);

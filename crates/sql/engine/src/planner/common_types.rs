@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 type Rewritten = Result<Transformed<LogicalPlan>>;
 
-/// A plan without these faults stays as it is, because savepoints depend on it. Errors are left to the analysis.
+/// A plan without these faults stays as it is. Errors are left to the analysis.
 pub(super) fn corrected(plan: LogicalPlan) -> LogicalPlan {
     let correction = Correction::default();
     match correction.plan(plan.clone(), &[]) {

@@ -27,8 +27,6 @@ pub(super) struct Environment {
     pub(super) state: SessionState,
     pub(super) functions: Functions,
     pub(super) is_streaming: bool,
-    /// Whether queries are planned as in 0.1.1.
-    pub(super) has_first_rules: bool,
     types: Option<Arc<dyn TypePlanner>>,
 }
 
@@ -39,19 +37,13 @@ impl fmt::Debug for Environment {
 }
 
 impl Environment {
-    pub(super) fn streaming(functions: &Functions, has_first_rules: bool) -> Arc<Self> {
+    pub(super) fn streaming(functions: &Functions) -> Arc<Self> {
         let mut builder = install(functions, default_session());
         markers::install(&mut builder);
         // `lower` knows the value of GROUPING() in each set, so it needs no bit arithmetic.
         builder.analyzer().get_or_insert_default().rules.retain(|rule| rule.name() != "resolve_grouping_function");
         let types = builder.type_planner().clone();
-        Arc::new(Environment {
-            state: builder.build(),
-            functions: functions.clone(),
-            is_streaming: true,
-            has_first_rules,
-            types,
-        })
+        Arc::new(Environment { state: builder.build(), functions: functions.clone(), is_streaming: true, types })
     }
 
     pub(super) fn batch(state: &SessionState) -> Arc<Self> {
@@ -60,20 +52,13 @@ impl Environment {
             state: state.clone(),
             functions: Functions::default().in_zone(crate::functions::udf::zone_of(state)),
             is_streaming: false,
-            has_first_rules: false,
             types,
         })
     }
 
-    /// The same with the rules of 0.1.1, unless it has them.
-    pub(super) fn with_first_rules(&self) -> Option<Self> {
-        (!self.has_first_rules).then(|| Environment { has_first_rules: true, ..self.clone() })
-    }
-
     /// Resolves the types of a plan.
     pub(super) fn analyze(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let plan = if self.has_first_rules { plan } else { common_types::corrected(plan) };
-        let plan = markers::assign_group_windows(plan)?;
+        let plan = markers::assign_group_windows(common_types::corrected(plan))?;
         passes::analyze(self.state.analyzer(), plan, self.state.config_options()).map_err(explain_error)
     }
 

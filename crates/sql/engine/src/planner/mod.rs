@@ -13,7 +13,6 @@ mod define;
 mod environment;
 mod errors;
 mod extension;
-mod first_rules;
 mod insert;
 mod lower;
 mod markers;
@@ -87,10 +86,10 @@ pub fn plan(
     }
     let attempt = |is_second_try| -> Result<Plan> {
         let functions = &functions.in_zone(settings.zone());
-        let environment = Environment::streaming(functions, settings.has_first_rules);
+        let environment = Environment::streaming(functions);
         let no_tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
-        let mut graph = Graph::new(functions, settings.has_first_rules);
+        let mut graph = Graph::new(functions);
         graph.frames.clone_from(&settings.frames);
         graph.is_second_try = is_second_try;
         graph.follows_clock = settings.follows_clock;
@@ -148,8 +147,7 @@ pub(crate) fn zoned_columns(
     }
     let found = on_large_stack(|| {
         // Types are the same in all zones but UTC.
-        let (environment, tables) =
-            (Environment::streaming(&functions.in_zone(Some(Zone::fixed(60))), false), Tables::new());
+        let (environment, tables) = (Environment::streaming(&functions.in_zone(Some(Zone::fixed(60)))), Tables::new());
         let mut resolver = Resolver::new(&environment, catalog, &tables);
         resolver.columns(query)?;
         let typed = columns.iter().zip(&resolver.result);
@@ -161,18 +159,8 @@ pub(crate) fn zoned_columns(
 
 /// Checks a definition and makes its entry. Whether the name is free is the caller's concern.
 pub fn define(create: &Create, catalog: &Catalog, functions: &Functions) -> Result<Entry> {
-    define_by(false, create, catalog, functions)
-}
-
-/// Like [`define`], with today's rules or those of 0.1.1.
-pub(crate) fn define_by(
-    has_first_rules: bool,
-    create: &Create,
-    catalog: &Catalog,
-    functions: &Functions,
-) -> Result<Entry> {
     on_large_stack(|| {
-        let environment = Environment::streaming(functions, has_first_rules);
+        let environment = Environment::streaming(functions);
         define::entry(create, &mut Resolver::new(&environment, catalog, &Tables::new()))
     })
 }

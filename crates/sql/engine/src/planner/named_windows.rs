@@ -21,7 +21,7 @@ pub(super) struct NamedWindows {
     undefined: BTreeSet<String>,
 }
 
-/// A warning for each window name that a query uses and does not define. 0.1.1 accepts these, so they are no errors.
+/// A warning for each window name that a query uses and does not define.
 pub(crate) fn window_warnings(query: &Query) -> Vec<String> {
     let mut windows = NamedWindows::default();
     if query.has_word("OVER") {

@@ -4,9 +4,9 @@
 //! must stay where they are), that push limits down, and that split one aggregation into two stateful ones.
 
 use super::errors::explain_error;
+use super::passes;
 use super::rules::corrected;
 use super::subqueries::SubqueriesToJoins;
-use super::{first_rules, passes};
 use crate::budget::metered_rules;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -21,23 +21,22 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// A filter that moves below a projection takes in its expressions, which can multiply its size at each level. The
-/// place of a filter decides what a job keeps in its state, so savepoints depend on this rule.
+/// place of a filter decides what a job keeps in its state, so the changes that a job can take depend on this rule.
 const MAX_INLINED_NODES: usize = 1_000;
 
-pub(super) type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
+type Rules = Vec<Arc<dyn OptimizerRule + Send + Sync>>;
 
-pub(super) fn optimize(plan: LogicalPlan, has_first_rules: bool) -> Result<LogicalPlan> {
-    let mut rules: Rules = vec![Arc::new(SimplifyExpressions::new())];
-    match has_first_rules {
-        true => rules.extend(first_rules::for_subqueries(&plan)?),
-        false => rules.push(Arc::new(SubqueriesToJoins)),
-    }
-    rules.push(Arc::new(ExtractEquijoinPredicate::new()));
-    rules.push(Arc::new(EliminateOuterJoin::new()));
+pub(super) fn optimize(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut rules: Rules = vec![
+        Arc::new(SimplifyExpressions::new()),
+        Arc::new(SubqueriesToJoins),
+        Arc::new(ExtractEquijoinPredicate::new()),
+        Arc::new(EliminateOuterJoin::new()),
+    ];
     if inlined_sizes(&plan).is_some() {
         rules.push(Arc::new(PushDownFilter::new()));
     }
-    apply(if has_first_rules { rules } else { corrected(rules) }, plan)
+    apply(corrected(rules), plan)
 }
 
 pub(super) fn simplify(plan: LogicalPlan) -> Result<LogicalPlan> {

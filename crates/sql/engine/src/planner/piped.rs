@@ -54,7 +54,7 @@ impl Piped {
         parameters: &[Parameter],
     ) -> Result<Piped> {
         let planned = on_large_stack(|| {
-            let environment = Environment::streaming(functions, false);
+            let environment = Environment::streaming(functions);
             let whole = Resolver::new(&environment, catalog, &Tables::new()).logical(query, Some(parameters))?;
             let whole = environment.analyze(whole)?;
             let (input, mut taken) = (unordered(&whole).clone(), Default::default());
@@ -100,9 +100,9 @@ impl Piped {
         let rows = conditions.try_fold(LogicalPlanBuilder::from(self.part.clone()), LogicalPlanBuilder::filter);
         let rows = rows.and_then(|rows| rows.project(values)?.build()).map_err(explain_error)?;
         let attempt = |is_second_try| {
-            let mut graph = Graph::new(&self.functions, false);
+            let mut graph = Graph::new(&self.functions);
             (graph.is_batch, graph.is_second_try) = (true, is_second_try);
-            let last = graph.lower_query(&optimize::optimize(rows.clone(), false)?)?;
+            let last = graph.lower_query(&optimize::optimize(rows.clone())?)?;
             graph.add_sink(Op::Collect, last, graph.columns(last).to_vec());
             let mut plan = self.settings.plan(graph.finish()?);
             keystead_sql_streaming::batch::piped::read_once(&mut plan)?;

@@ -12,12 +12,12 @@ use super::{Parameter, Tables, optimize};
 use crate::catalog::databases::key_of;
 use crate::catalog::{Catalog, Entry, ViewEntry};
 use crate::data::{Column, arrow};
-use crate::expr::rewrite::postgres::may_have_retyped_cast;
+use crate::functions::udf;
+use crate::migrate::views::{Selected, select_stored_columns};
 use crate::syntax::{MAX_VIEW_DEPTH, Name, Query, Size, refuse, unknown};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::planner::RelationPlanner;
-use datafusion::logical_expr::type_coercion::binary::binary_numeric_coercion;
 use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder, TableSource};
 use datafusion::sql::sqlparser::ast;
 use keystead_sql_streaming::functions::workers::FunctionKind;
@@ -94,7 +94,7 @@ impl<'a> Resolver<'a> {
         let plan = self.logical(query, Some(parameters))?;
         let lowered = self.analyze(plan).and_then(|plan| {
             let names = column_names(&plan);
-            let node = graph.lower_query(&optimize::optimize(plan, self.environment.has_first_rules)?)?;
+            let node = graph.lower_query(&optimize::optimize(plan)?)?;
             let columns = graph.columns(node).iter().zip(names).map(|(column, name)| Column { name, ..column.clone() });
             Ok((node, columns.collect()))
         });
@@ -156,12 +156,11 @@ impl<'a> Resolver<'a> {
         let with_names = |spells_out| {
             plan_of(using::with_named_keys(tree.clone(), &provider, spells_out).map_err(|error| query.locate(error))?)
         };
-        let plan = match (self.environment.has_first_rules, has_using) {
-            (true, _) => plan_of(tree.clone()),
-            (false, true) => with_names(false),
-            (false, false) => match plan_of(tree.clone()) {
+        let plan = match has_using {
+            true => with_names(false),
+            false => match plan_of(tree.clone()) {
                 Ok(plan) if using::skips_ambiguous_name(&plan) => with_names(false),
-                // 0.1.1 accepts these queries, so a name that has no meaning inside stays the outer query's.
+                // A name that has no meaning inside stays the outer query's.
                 Ok(plan) if using::skips_inner_name(&plan) => match with_names(false) {
                     Err(error) if error.kind() == keystead_stream::ErrorKind::Invalid => Ok(plan),
                     named => named,
@@ -262,38 +261,28 @@ impl<'a> Resolver<'a> {
             true => error,
             false => refuse(format!("{}, in the view `{name}`", error.cause()), error.remedy()),
         })?;
-        let Some(plan) = self.as_declared(plan, view)? else {
+        let plan = self.environment.analyze(plan)?;
+        let found = columns(&plan)?;
+        let selected = match arrow_types(&found) == arrow_types(&view.columns) {
+            true => Some((0..found.len()).map(|position| Selected { position, is_cast: false }).collect()),
+            false => select_stored_columns(view, &found),
+        };
+        let Some(selected): Option<Vec<Selected>> = selected else {
             let cause = format!("the columns of the view `{name}` have changed since it was created");
             return Err(refuse(cause, "drop the view and create it again"));
         };
-        // The stored type of a join's key may be the right side's, and too narrow for the left one.
-        let typed = |((old, found), declared): ((_, DataType), DataType)| {
-            let is_widened =
-                found != declared && binary_numeric_coercion(&found, &declared).as_ref() == Some(&declared);
-            if is_widened { df::cast(df::Expr::Column(old), declared) } else { df::Expr::Column(old) }
-        };
-        let found = plan.schema().columns().into_iter().zip(arrow_types(&columns(&plan)?));
-        let named = found.zip(arrow_types(&view.columns)).map(typed);
-        let named: Vec<df::Expr> = named.zip(&view.columns).map(|(old, new)| old.alias(&new.name)).collect();
-        let plan = LogicalPlanBuilder::from(plan).project(named).and_then(LogicalPlanBuilder::build);
+        let available = plan.schema().columns();
+        let mut values = Vec::new();
+        for (Selected { position, is_cast }, declared) in selected.into_iter().zip(&view.columns) {
+            let mut value = df::Expr::Column(available[position].clone());
+            if is_cast {
+                let from = plan.schema().field(position).data_type();
+                value = udf::cast_to(value, from, &declared.ty, &self.environment.functions);
+            }
+            values.push(value.alias(&declared.name));
+        }
+        let plan = LogicalPlanBuilder::from(plan).project(values).and_then(LogicalPlanBuilder::build);
         Ok(Resolved { source: Arc::new(ViewSource(plan.map_err(explain_error)?)), size, views: views + 1 })
-    }
-
-    /// Analyses a view's plan; `None` if its tables have changed. A correction of the planner must not invalidate a
-    /// view that 0.1.1 has stored, so such a view keeps that version's rules for types.
-    fn as_declared(&self, plan: LogicalPlan, view: &ViewEntry) -> Result<Option<LogicalPlan>> {
-        let fits = |plan: &LogicalPlan| columns(plan).map(|found| arrow_types(&found) == arrow_types(&view.columns));
-        let analyzed = self.environment.analyze(plan.clone())?;
-        if fits(&analyzed)? {
-            return Ok(Some(analyzed));
-        }
-        let Some(first) = self.environment.with_first_rules().map(Arc::new) else { return Ok(None) };
-        let stored = Resolver::new(&first, self.catalog, self.tables).logical(&Query::parse(&view.query)?, Some(&[]));
-        match stored.and_then(|stored| first.analyze(stored)).ok().filter(|stored| fits(stored).unwrap_or(false)) {
-            Some(stored) if may_have_retyped_cast(&view.query) => Ok(Some(stored)),
-            Some(_) if plan.schema().fields().len() == view.columns.len() => first.analyze(plan).map(Some),
-            stored => Ok(stored),
-        }
     }
 }
 

@@ -57,8 +57,6 @@ pub struct Settings {
     /// The tables that skip JSON arrays in a saved plan, each with the option that says so.
     skipping_arrays: BTreeSet<(String, &'static str)>,
     pub(crate) writers: Writers,
-    /// Whether queries are planned as in 0.1.1, wrong results included.
-    pub(crate) has_first_rules: bool,
     /// Whether comparisons with `NOW()` change as time passes.
     pub(crate) follows_clock: bool,
 }
@@ -95,6 +93,21 @@ impl Settings {
     /// The session's time zone, unless it is UTC.
     pub(crate) fn zone(&self) -> Option<Zone> {
         Zone::named(self.written.get(TIME_ZONE)?).filter(|zone| *zone != Zone::UTC)
+    }
+
+    /// The settings that decide a plan's nodes, each as a name and a value. A job can change all others as it continues.
+    pub(crate) fn that_shape_nodes(&self) -> [(&'static str, String); 3] {
+        let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
+        [
+            (CDC_DUPLICATES, self.written.get(CDC_DUPLICATES).map_or("true", String::as_str).to_owned()),
+            (IDLE_TIMEOUT, idle_ms.map(|ms| ms.to_string()).unwrap_or_default()),
+            (TIME_ZONE, self.zone().map(|zone| zone.to_string()).unwrap_or_default()),
+        ]
+    }
+
+    /// A saved plan with the settings that a job can change as it continues.
+    pub(crate) fn apply_to(&self, saved: &Plan) -> Plan {
+        Plan { state_ttl_ms: self.state_ttl_ms, on_error: self.on_error, ..saved.clone() }
     }
 
     /// Whether statements read their input once, and give only final rows.

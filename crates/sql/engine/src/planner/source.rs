@@ -7,7 +7,7 @@ use super::resolve::suggest_function;
 use crate::catalog::TableEntry;
 use crate::data::Column;
 use crate::expr::Expr;
-use crate::expr::rewrite::postgres::may_have_retyped_cast;
+use crate::migrate::views::may_have_retyped_cast;
 use crate::plan::Scan;
 use crate::syntax::{Query, invalid};
 use crate::tables::{self, Table};
@@ -48,7 +48,6 @@ impl StreamSource {
                 return position(stored, &column.name).map(|at| (read[at].clone(), declared[at].clone()));
             };
             let (value, ty) = typed(&Query::parse_expression(sql)?, nullable_schema(stored, &declared), environment)?;
-            // A table of 0.1.1 may have stored another type for `::float` or `::numeric`.
             let value = if may_have_retyped_cast(sql) { value.cast(&input, &column.ty)? } else { value };
             let ty = instants::masked(&column.ty.to_arrow(), &instants::mask(&ty), zone);
             Ok((value.substitute(&|at| read[at].clone()), ty))

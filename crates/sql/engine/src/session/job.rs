@@ -6,6 +6,7 @@
 use super::engine::STACK_BYTES;
 use crate::dataflow;
 use crate::functions::Functions;
+use crate::migrate::jobs::Legacy;
 use crate::plan::{Op, Plan};
 use crate::syntax::{Create, Definition, Name, Statement, quoted};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -29,13 +30,13 @@ const PLAN: &str = "secret_plan";
 const OWNER: &str = "owner";
 /// The options of the restore that launched the job, with the launch and epoch of its savepoint.
 const RESTORE: &str = "restore";
-/// Present if the plan was not made by the rules of 0.1.1.
-pub(super) const CORRECTED: &str = "corrected";
+/// What the plan was made from. It is hidden too, since it would let a reader test guesses of a password.
+pub(crate) const FINGERPRINT: &str = "secret_fingerprint";
 /// The statement, for people to read.
-pub(super) const STATEMENT: &str = "statement";
+pub(crate) const STATEMENT: &str = "statement";
 /// Tells the jobs that have written a view apart.
 pub(super) const RUN: &str = "run";
-const MAX_STATEMENT_CHARACTERS: usize = 8_000;
+pub(crate) const MAX_STATEMENT_CHARACTERS: usize = 8_000;
 const MAX_PLAN_BYTES: usize = 16 << 20;
 
 /// The peer whose lease a temporary pipeline depends on.
@@ -69,7 +70,7 @@ pub fn arguments(plan: &Plan, owner: Option<&str>) -> Result<Json> {
 }
 
 /// A job's statement; `None` if a hint in it has a secret.
-pub(super) fn text_of(statement: &Statement) -> Option<String> {
+pub(crate) fn text_of(statement: &Statement) -> Option<String> {
     let parts = match statement {
         Statement::Insert(inserts) => {
             inserts.iter().map(|it| ("INSERT INTO", &it.table, &it.columns, "", &it.query)).collect()
@@ -95,28 +96,38 @@ pub(super) fn text_of(statement: &Statement) -> Option<String> {
     Some(text)
 }
 
-pub(super) fn plan_of(arguments: &Json) -> Result<Plan> {
-    let unpack = || {
-        let (deflated, mut packed) = (BASE64_STANDARD.decode(arguments.get(PLAN)?.as_str()?).ok()?, Vec::new());
-        DeflateDecoder::new(&deflated[..]).take(MAX_PLAN_BYTES as u64).read_to_end(&mut packed).ok()?;
-        rmp_serde::from_slice(&packed).ok().and_then(migrate::plan)
-    };
-    unpack().ok_or_else(|| {
-        Error::new(ErrorKind::Invalid, "the arguments hold no SQL plan that this peer can read")
-            .with_remedy("start SQL jobs with `keystead sql`; if a newer peer planned this one, upgrade this peer")
-    })
+/// The plan of a job that runs or has been saved.
+pub(crate) struct SavedPlan {
+    pub(crate) plan: Plan,
+    /// The [fingerprint](super::fingerprint) of what it was made from.
+    pub(crate) fingerprint: Option<String>,
+    /// What is known instead, if an earlier release made it.
+    pub(crate) legacy: Option<Legacy>,
 }
 
-/// Takes over the bytes of a launched job's plan if that is the same plan, which may be stored in an earlier format.
-pub(super) fn keep_stored_form(arguments: &mut Json, plan: &Plan, launched: &Json) {
-    if plan_of(launched).is_ok_and(|stored| stored == *plan) {
-        arguments[PLAN] = launched[PLAN].clone();
+impl SavedPlan {
+    pub(crate) fn read(arguments: &Json) -> Result<SavedPlan> {
+        let unreadable = || {
+            Error::new(ErrorKind::Invalid, "the arguments hold no SQL plan that this peer can read")
+                .with_remedy("start SQL jobs with `keystead sql`; if a newer peer planned this one, upgrade this peer")
+        };
+        let stored = unpack(arguments).ok_or_else(unreadable)?;
+        let legacy = Legacy::of(&stored, arguments);
+        let plan = migrate::plan(stored).ok_or_else(unreadable)?;
+        Ok(SavedPlan { plan, fingerprint: arguments[FINGERPRINT].as_str().map(str::to_owned), legacy })
+    }
+
+    /// The plan in a savepoint; `None` if it is another kind of pipeline's.
+    pub(super) fn of_savepoint(saved: &Metadata) -> Result<Option<SavedPlan>> {
+        (saved.kind == KIND).then(|| SavedPlan::read(&serde_json::from_str(&saved.arguments)?)).transpose()
     }
 }
 
-/// The plan in a savepoint; `None` if it is another kind of pipeline's.
-pub(super) fn saved_plan(saved: &Metadata) -> Result<Option<Plan>> {
-    (saved.kind == KIND).then(|| plan_of(&serde_json::from_str(&saved.arguments)?)).transpose()
+fn unpack(arguments: &Json) -> Option<Plan> {
+    let deflated = BASE64_STANDARD.decode(arguments.get(PLAN)?.as_str()?).ok()?;
+    let mut packed = Vec::new();
+    DeflateDecoder::new(&deflated[..]).take(MAX_PLAN_BYTES as u64).read_to_end(&mut packed).ok()?;
+    rmp_serde::from_slice(&packed).ok()
 }
 
 /// Identifies the plan in a job's arguments.
@@ -145,8 +156,10 @@ pub(super) fn is_unchanged(saved: &Plan, plan: &Plan, options: Options) -> bool 
 fn mapping(arguments: &Json, saved: &Metadata, may_drop: bool, functions: &Functions) -> Result<Option<Mapping>> {
     let restore = Some(&arguments[RESTORE]).filter(|restore| restore["savepoint"] == cut_of(saved));
     let options = restore.map(|restore| serde_json::from_value(restore["options"].clone())).transpose()?;
-    let (plan, options) = (plan_of(arguments)?, options.unwrap_or_default());
-    let Some(old) = saved_plan(saved)?.filter(|old| !is_unchanged(old, &plan, options)) else { return Ok(None) };
+    let plan = SavedPlan::read(arguments)?.plan;
+    let options = options.unwrap_or_default();
+    let old = SavedPlan::of_savepoint(saved)?.map(|old| old.plan);
+    let Some(old) = old.filter(|old| !is_unchanged(old, &plan, options)) else { return Ok(None) };
     let (report, mapping) = evolution::compare((saved, &old), &plan, options, functions)?;
     report.check(may_drop).map(|()| mapping)
 }
@@ -162,7 +175,12 @@ fn on_own_stack<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
 /// Builds the dataflows of this kind.
 pub fn factory(functions: Functions) -> Factory {
     Arc::new(move |arguments| {
-        let mut dataflow = on_own_stack(|| dataflow::build(&plan_of(arguments)?, &functions))?;
+        let mut dataflow = on_own_stack(|| {
+            let saved = SavedPlan::read(arguments)?;
+            let mut dataflow = dataflow::build(&saved.plan, &functions)?;
+            dataflow.refusal = saved.legacy.and_then(|legacy| legacy.refusal(&saved.plan));
+            Ok(dataflow)
+        })?;
         let (arguments, functions) = (arguments.clone(), functions.clone());
         dataflow.set_mapper(Arc::new(move |saved, may_drop| {
             on_own_stack(|| mapping(&arguments, saved, may_drop, &functions))
@@ -184,6 +202,10 @@ mod tests {
         BFwHkYZYgmQOFucfRnL+RAaQ+0F25KQmwy1lBAmAggRq6cJEjMCAWLcwjxSr1hSXJJakxpeU5MTnFh9YkZ8Xn1pUlF+0pLgk\
         vwAA";
     const QUERY: &str = "SELECT a, COUNT(*) AS n FROM (VALUES (1), (1), (2)) AS t (a) GROUP BY a";
+
+    fn plan_of(arguments: &Json) -> Result<Plan> {
+        SavedPlan::read(arguments).map(|saved| saved.plan)
+    }
 
     #[test]
     fn a_stored_plan_still_runs() {

@@ -2,12 +2,13 @@
 
 use super::guard::Permitted;
 use super::objects::Objects;
+use super::planning::Earlier;
 use super::restore::Savepoint;
 use super::state::{SAVEPOINT_DIRECTORY, WAIT};
 use super::tables::followed_tables;
 use super::{Error, Job, Outcome, Resource, Result, Role, Rows, Session};
 use crate::dataflow::decode_change;
-use crate::plan::{Op, Plan};
+use crate::plan::{Node, Op, Plan};
 use crate::planner::Parameter;
 use crate::syntax::Statement;
 use crate::tables;
@@ -54,6 +55,11 @@ fn row_limit(plan: &Plan) -> Option<usize> {
     usize::try_from(rows).ok().filter(|_| rank.keys.is_empty() && rank.window.is_none())
 }
 
+/// Where the retractions of these nodes may not match their rows.
+pub(super) fn retraction_warnings(nodes: &[Node]) -> Vec<String> {
+    nodes.iter().filter_map(|node| tables::changelog::warning(&node.op)).collect()
+}
+
 /// The result of a query's plan, still without rows.
 pub(super) fn result_of(plan: &Plan) -> Result<Rows> {
     let last = plan.nodes.last().ok_or_else(|| Error::new(ErrorKind::Fatal, "the plan is empty", ""))?;
@@ -94,22 +100,25 @@ impl Session {
         objects: &Objects,
         parameters: &[Parameter],
     ) -> Result<(Permitted, Option<Savepoint>)> {
-        // A savepoint may have the plan of a statement that is refused without it.
-        let plan = self.plan(statement, objects, parameters);
-        if plan.as_ref().is_ok_and(|plan| is_constant(plan)) {
-            return Ok((plan?, None));
+        let plan_alone = || self.plan(statement, objects, parameters);
+        if statement.queries().iter().all(|query| query.tables().is_empty()) {
+            return Ok((plan_alone()?, None));
         }
         let savepoint = match self.recovery(Output::Tables).await {
             Ok(savepoint) => savepoint,
-            Err(error) => return Err(plan.err().unwrap_or(error)),
+            Err(error) => {
+                let plan = plan_alone()?;
+                return if is_constant(&plan) { Ok((plan, None)) } else { Err(error) };
+            }
         };
-        let launched = self.state.planning()?.name.and_then(|name| self.shared.host.plan_of_job(&plain(&name)));
-        if savepoint.is_none() && launched.is_none() {
-            return Ok((plan?, None));
+        let launched = self.state.planning()?.name.and_then(|name| self.shared.host.saved_plan(&plain(&name)));
+        let earlier = Earlier { launched: launched.as_ref(), savepoint: savepoint.as_ref() };
+        let plan = self.plan_job(earlier, statement, objects, parameters)?;
+        if is_constant(&plan) && (savepoint.is_some() || launched.is_some()) {
+            // They must not take the ids under which that job has written its rows.
+            return Ok((plan_alone()?, None));
         }
-        let plan =
-            self.plan_beside(launched.as_ref(), savepoint.as_ref(), statement, objects, parameters, &|_, _| Ok(()));
-        Ok((plan?, savepoint))
+        Ok((plan, savepoint))
     }
 
     pub(super) async fn insert(&self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
@@ -122,7 +131,7 @@ impl Session {
         let (plan, savepoint) =
             self.plan_inserts(statement, &self.with_streams(statement, objects).await?, parameters).await?;
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
-        warnings.extend(self.plan_warnings(&plan, &plan.nodes));
+        warnings.extend(retraction_warnings(&plan.nodes));
         warnings.extend(super::tables::job_warnings(&plan, savepoint.as_ref()));
         let (plan, host, done) = (self.probed(plan).await?, &self.shared.host, Outcome::done("INSERT"));
         // Constant rows are written at once, and must not use up the grid's number of pipelines.
@@ -133,7 +142,7 @@ impl Session {
                 tables::managed::is_managed(table)
                     || has_writes && tables::managed::is_map(table) && !table.primary_key.is_empty()
             };
-            let is_table = |node: &crate::plan::Node| matches!(&node.op, Op::Insert(table) if needs_block(table));
+            let is_table = |node: &Node| matches!(&node.op, Op::Insert(table) if needs_block(table));
             if host.transaction.is_some() && plan.nodes.iter().any(is_table) {
                 let cause = "a transaction cannot insert values with a statement set, with hints or through a pipeline";
                 return Err(Error::invalid(cause, "use one plain INSERT for each table"));
@@ -198,7 +207,7 @@ impl Session {
     /// Warnings about the files that stopping a job leaves open.
     fn open_files(&self, job: &Job, remedy: &str) -> Vec<String> {
         let plan = self.shared.host.plan_of_job(&job.name).filter(|_| job.state != "finished");
-        let warning = |node: &crate::plan::Node| match &node.op {
+        let warning = |node: &Node| match &node.op {
             Op::Insert(table) if keystead_sql_streaming::tables::rolls_files(table) => {
                 Some(format!("the last rows of {} may be in hidden folders .open-*; {remedy}", table.name))
             }

@@ -7,6 +7,7 @@ mod blocks;
 mod catalog;
 mod engine;
 mod error;
+pub(crate) mod fingerprint;
 mod functions;
 mod guard;
 mod host;
@@ -14,14 +15,15 @@ pub mod job;
 mod jobs;
 mod objects;
 mod outcome;
+pub(crate) mod planning;
 mod restore;
 mod show;
 mod state;
 mod statements;
 mod tables;
 #[cfg(test)]
-mod tests;
-mod views;
+pub(crate) mod tests;
+pub(crate) mod views;
 
 pub use access::{Caller, Resource, Role};
 pub(crate) use blocks::{is_permanent, is_write};

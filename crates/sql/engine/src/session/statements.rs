@@ -1,18 +1,13 @@
 //! Runs a session's statements, and decides whether a query is a pipeline or a batch query.
 
-use super::guard::Permitted;
-use super::jobs::{SAVEPOINT_COLUMN, plain, result_of};
-use super::objects::Objects;
-use super::restore::{CORRECTIONS, Savepoint};
+use super::jobs::{SAVEPOINT_COLUMN, result_of, retraction_warnings};
 use super::state::State;
 use super::{Error, Outcome, Result, Rows, Shared};
 use crate::batch::{self, Batch};
 use crate::catalog::{Catalog, Entry};
 use crate::data::{Column, SqlType};
-use crate::plan::{Node, Op, Plan};
-use crate::planner::{self, Parameter, Settings};
+use crate::planner::{self, Parameter};
 use crate::syntax::{Grid, GridStatement, Insert, Query, Statement};
-use crate::tables::changelog;
 use keystead_sql_tables::plan::Direct;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +59,7 @@ impl Session {
                 let objects = self.objects().await?;
                 if self.streams(query, &objects)? {
                     let plan = self.plan(statement, &self.with_streams(statement, objects).await?, parameters)?;
-                    let warnings = self.plan_warnings(&plan, &plan.nodes);
+                    let warnings = retraction_warnings(&plan.nodes);
                     return Ok(Outcome { warnings, ..Outcome::with_rows("SELECT", self.stream(plan).await?) });
                 }
                 let rows = self.batch(query, &objects, parameters).await?.run(query, parameters).await?;
@@ -134,8 +129,7 @@ impl Session {
             _ => (self.plan(statement, &objects, parameters)?, None),
         };
         let state = savepoint.map(|savepoint| self.explain_restore(&savepoint, &plan)).transpose()?;
-        let warnings = if plan.is_downgraded { self.plan_warnings(&plan, &[]) } else { Vec::new() };
-        Ok([lines(planner::explain(&plan)), warnings, state.unwrap_or_default()].concat())
+        Ok([lines(planner::explain(&plan)), state.unwrap_or_default()].concat())
     }
 
     /// The result that a statement would have, without its rows and without running anything.
@@ -176,82 +170,6 @@ impl Session {
         }
         let batch = Batch::prepare(&self.shared, query, &objects, planner::Tables::new()).await?;
         Ok(batch.parameter_types(query).unwrap_or_default())
-    }
-
-    /// Plans a streaming statement, and checks the roles that its tables need.
-    pub(super) fn plan(&self, statement: &Statement, objects: &Objects, parameters: &[Parameter]) -> Result<Permitted> {
-        self.plan_beside(None, None, statement, objects, parameters, &|_, _| Ok(()))
-    }
-
-    /// As [`Session::plan`], for a job that may start from a savepoint, and whose name may be that of `launched`.
-    /// Repeating a launch is no error if it gives the same plan. `complete` is what the caller will do to the plan,
-    /// given whether that has the rules of 0.1.1.
-    pub(super) fn plan_beside(
-        &self,
-        launched: Option<&Plan>,
-        savepoint: Option<&Savepoint>,
-        statement: &Statement,
-        objects: &Objects,
-        parameters: &[Parameter],
-        complete: &dyn Fn(&mut Plan, bool) -> Result<()>,
-    ) -> Result<Permitted> {
-        let (mut settings, host, functions) = (self.state.planning()?, &self.shared.host, &objects.functions);
-        settings.writers.seed = host.random();
-        let saved = savepoint.and_then(|savepoint| Some((savepoint.job.as_ref()?, savepoint.options)));
-        if let Some(earlier) = saved.map(|((_, plan), _)| plan).or(launched) {
-            settings.follow(earlier);
-            settings.writers.follow(launched.unwrap_or(earlier));
-        }
-        let plan_with = |settings: &Settings| -> Result<Plan> {
-            let mut plan = planner::plan(statement, &objects.catalog, settings, functions, parameters)?;
-            if let Some(((metadata, saved), options)) = saved.filter(|_| launched.is_none()) {
-                settings.writers.match_state(&mut plan, (metadata, saved), options, functions)?;
-            }
-            Ok(plan)
-        };
-        let has_deadlines = |plan: &Plan| plan.nodes.iter().any(|node| matches!(node.op, Op::Deadlines(_)));
-        settings.follows_clock =
-            matches!(statement, Statement::Create(_)) && saved.is_none_or(|((_, plan), _)| has_deadlines(plan));
-        let mut plan = plan_with(&settings);
-        // Some operators take no retractions. Such a view compares each row once, and warns of that.
-        if std::mem::take(&mut settings.follows_clock) {
-            plan = plan.or_else(|error| plan_with(&settings).map_err(|_| error));
-        }
-        let completed = |plan: &Plan, has_first_rules| {
-            let mut plan = plan.clone();
-            complete(&mut plan, has_first_rules).ok().map(|()| plan)
-        };
-        if let Some(savepoint) = savepoint.filter(|savepoint| savepoint.may_have_first_rules())
-            && !plan
-                .as_ref()
-                .ok()
-                .and_then(|plan| completed(plan, false))
-                .is_some_and(|plan| self.keeps_state(savepoint, &plan))
-        {
-            settings.has_first_rules = true;
-            let is_adopted = |first: &Plan| completed(first, true).is_some_and(|first| self.adopts(savepoint, &first));
-            plan = plan_with(&settings).ok().filter(is_adopted).map_or(plan, Ok);
-        }
-        let plan = plan?;
-        let is_older = settings.name.as_ref().is_some_and(|name| host.may_have_first_rules(&plain(name)));
-        // A launch can be repeated.
-        settings.has_first_rules = true;
-        if let Some(job) = launched.filter(|job| is_older && job.nodes != plan.nodes)
-            && let Ok(first) = plan_with(&settings)
-            && job.nodes == first.nodes
-        {
-            let mut first = host.permit(first, |table| objects.is_stored(table))?;
-            first.is_downgraded = true;
-            return Ok(first);
-        }
-        host.permit(plan, |table| objects.is_stored(table))
-    }
-
-    /// Where a job lacks corrections, and where its retractions may not match.
-    pub(super) fn plan_warnings(&self, plan: &Permitted, nodes: &[Node]) -> Vec<String> {
-        let downgraded = format!("this job has the plan of 0.1.1 and lacks {CORRECTIONS}; start it without state");
-        let retractions = nodes.iter().filter_map(|node| changelog::warning(&node.op));
-        plan.is_downgraded.then_some(downgraded).into_iter().chain(retractions).collect()
     }
 
     pub(crate) fn drop_temporary(&mut self) {

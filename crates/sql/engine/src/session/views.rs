@@ -1,15 +1,17 @@
 //! Materialized views: a definition, the job that computes it, and the map that holds its rows.
 
 use super::guard::Permitted;
+use super::jobs::retraction_warnings;
 use super::objects::{Objects, Stored};
+use super::planning::Earlier;
 use super::restore::Savepoint;
 use super::state::SAVEPOINT_DIRECTORY;
 use super::tables::{clock_warnings, followed_tables, job_of_hashes};
 use super::{Error, Outcome, Result, Session, job};
 use crate::batch::MAP_CONNECTOR;
-use crate::catalog::Entry;
 use crate::catalog::databases::key_of;
-use crate::plan::{Op, Plan};
+use crate::catalog::{Entry, ViewEntry};
+use crate::plan::{Node, Op, Plan};
 use crate::planner;
 use crate::syntax::{Create, Definition, Query, Statement};
 use crate::tables::{self, Table};
@@ -21,9 +23,17 @@ use std::collections::BTreeSet;
 /// Leaves room for the prefix of a materialized view's pipeline.
 const MAX_VIEW_NAME_BYTES: usize = 90;
 
+/// Prefix of the name of a materialized view's pipeline.
+const JOB_PREFIX: &str = "view-";
+
 /// The pipeline that maintains a materialized view.
 pub(super) fn job_of_view(view: &str) -> String {
-    format!("view-{view}")
+    format!("{JOB_PREFIX}{view}")
+}
+
+/// The materialized view that a pipeline of this name would maintain.
+pub(crate) fn view_of_job(job: &str) -> Option<&str> {
+    job.strip_prefix(JOB_PREFIX)
 }
 
 /// What has written a view's map. It is stored with the definition, unless that has never recorded it.
@@ -40,7 +50,7 @@ pub(super) struct Contents {
 
 /// Whether a savepoint is that of the view's present definition, whose rows the map has.
 fn is_savepoint_of(savepoint: &Savepoint, view: &Stored) -> bool {
-    let Some((saved, plan)) = &savepoint.job else { return false };
+    let Some((saved, job::SavedPlan { plan, .. })) = &savepoint.job else { return false };
     let arguments: serde_json::Value = serde_json::from_str(&saved.arguments).unwrap_or_default();
     // A view that follows the grid could not undo what it wrote after an earlier savepoint.
     (view.follows.is_empty() || saved.purpose == Purpose::Stop)
@@ -57,8 +67,8 @@ pub(super) struct View {
     stored: Stored,
 }
 
-/// Makes a plan write a view's map, and returns that as a table.
-pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result<Table> {
+/// Makes a plan write a view's map.
+pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result<()> {
     let follows_grid = !followed_tables(plan).is_empty();
     let last = plan.nodes.last_mut().ok_or_else(|| Error::invalid("the view has no plan", ""))?;
     let options = [("connector", MAP_CONNECTOR), ("map", name), ("key.format", "json")];
@@ -72,8 +82,8 @@ pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result
         options: options.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
     };
     tables::check(&table)?;
-    last.op = Op::Insert(table.clone());
-    Ok(table)
+    last.op = Op::Insert(table);
+    Ok(())
 }
 
 impl Session {
@@ -108,14 +118,17 @@ impl Session {
         {
             return Err(needs_savepoint(""));
         }
-        // The map's columns must have the types of the plan that writes them.
-        let define =
-            |has_first_rules| planner::define_by(has_first_rules, create, &objects.catalog, &objects.functions);
-        let complete = |plan: &mut Plan, has_first_rules| write_to_map(plan, name, &define(has_first_rules)?).map(drop);
-        let planned = self.plan_beside(None, savepoint.as_ref(), statement, objects, &[], &complete)?;
-        let mut plan = Plan::clone(&planned);
-        let entry = define(planned.is_downgraded || savepoint.as_ref().is_some_and(Savepoint::keeps_plan))?;
-        let table = write_to_map(&mut plan, name, &entry)?;
+        let earlier = Earlier { launched: None, savepoint: savepoint.as_ref() };
+        let planned = self.plan_job(earlier, statement, objects, &[])?;
+        let plan = Plan::clone(&planned);
+        let (Some(Node { op: Op::Insert(table), .. }), Definition::MaterializedView { query, .. }) =
+            (plan.nodes.last(), &create.definition)
+        else {
+            return refused("only a query, an INSERT or a materialized view has a plan".to_owned(), "");
+        };
+        // The view has the columns of the plan that writes them, which may be a saved one.
+        let table = table.clone();
+        let entry = Entry::MaterializedView(ViewEntry { query: query.text.clone(), columns: table.columns.clone() });
         if let Some(old) = replaced.as_ref().and_then(|view| view.result.as_ref()) {
             self.check_followers(old, &table, objects)?;
             self.check_views_fit(name, &entry, Some(&table), objects).await?;
@@ -140,13 +153,11 @@ impl Session {
             removed.retain(|name| table.columns.iter().all(|column| column.name != *name));
         }
         let (columns, mut stored) = (entry.columns(), Stored::new(entry, Some(table)));
-        if let Definition::MaterializedView { query, .. } = &create.definition {
-            stored.zone = self.zone().map(|zone| zone.to_string());
-            stored.zoned = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions)?;
-        }
+        stored.zone = self.zone().map(|zone| zone.to_string());
+        stored.zoned = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions)?;
         stored.follows = followed_tables(&plan).into_iter().map(|table| table.name.clone()).collect();
         let mut plan = self.shared.host.permit(plan, |_| false)?;
-        plan.is_downgraded = planned.is_downgraded;
+        plan.fingerprint = planned.fingerprint;
         plan.run = (!stored.follows.is_empty()).then(|| self.shared.host.random() as u32);
         stored.contents = Some(Contents { plan: job::checksum(&job::arguments(&plan, None)?), removed, run: plan.run });
         Ok(Ok(View { plan, savepoint, stored }))
@@ -189,7 +200,7 @@ impl Session {
         let mut warnings = self.check_restore(savepoint.as_ref(), &plan)?;
         warnings.extend(clock_warnings(&plan)?.into_iter().chain(lost_indexes));
         // No other insert writes the view's map.
-        warnings.extend(self.plan_warnings(&plan, &plan.nodes[..plan.nodes.len() - 1]));
+        warnings.extend(retraction_warnings(&plan.nodes[..plan.nodes.len() - 1]));
         let plan = self.probed(plan).await?;
         if let Some(before) = before.filter(|_| savepoint.is_none()) {
             warnings.extend(self.expiry_warnings(&plan, objects)?);

@@ -63,6 +63,21 @@ pub(super) fn lex(text: &str, start: Location) -> Result<Vec<Lexeme>> {
     Ok(lexemes)
 }
 
+/// The text with one space in place of each stretch of white space and comments. Hints stay.
+pub(crate) fn compact(text: &str) -> String {
+    let Ok(lexemes) = lex(text, Location::new(1, 1)) else { return text.to_owned() };
+    let mut compact = String::new();
+    let mut end = None;
+    for Lexeme { bytes, .. } in lexemes {
+        if end.is_some_and(|end| end < bytes.start) {
+            compact.push(' ');
+        }
+        end = Some(bytes.end);
+        compact.push_str(&text[bytes]);
+    }
+    compact
+}
+
 pub(super) fn lower_first(message: &str) -> String {
     let mut letters = message.chars();
     letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect()

@@ -28,6 +28,7 @@ pub(crate) use dialect::ALTERNATIVES;
 pub(crate) use functions::FunctionStatement;
 pub(crate) use indexes::IndexStatement;
 pub(crate) use keystead_sql_batch::visit::{visit, visit_expressions};
+pub(crate) use lexer::compact;
 pub use limits::{MAX_NESTING, MAX_OPERATORS, MAX_STATEMENT_BYTES};
 pub(crate) use limits::{MAX_VIEW_DEPTH, check_backtracking, on_large_stack};
 pub(crate) use lookup::{Lookup, column_name};

@@ -71,7 +71,7 @@ impl Comparison<'_> {
         (self.report, Some(self.mapping))
     }
 
-    /// Whether matching by uid gives the same, as it does for peers of a release without mappings.
+    /// Whether matching by uid gives the same.
     fn is_identity(&self) -> bool {
         let stays = |(at, origin): (usize, &Option<Origin>)| matches!(origin, Some(Origin { node, convert: None, rekey: None }) if *node == at);
         self.replays.is_empty()

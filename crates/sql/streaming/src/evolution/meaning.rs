@@ -18,13 +18,22 @@ pub(super) struct Rows {
     /// Which rows there are.
     pub(super) id: Id,
     /// The same before the filters.
-    base: Id,
-    filters: BTreeSet<Id>,
+    pub(super) base: Id,
+    pub(super) filters: BTreeSet<Id>,
     /// The filters since the last stage that are no part of its identity.
     ignored: BTreeSet<Id>,
     pub(super) columns: Vec<Id>,
     /// The event time of the records.
-    time: Id,
+    pub(super) time: Id,
+}
+
+impl Rows {
+    pub(super) fn new(terms: &mut Terms, base: Id, filters: BTreeSet<Id>, columns: Vec<Id>, time: Id) -> Rows {
+        let filters = terms.without_implied(&filters);
+        let text = format!("{}{}", terms.text(base), clause("WHERE", &terms.list(&filters, " AND ")));
+        let id = terms.named("rows", Vec::from_iter([base].into_iter().chain(filters.iter().copied())), text);
+        Rows { id, base, filters, ignored: BTreeSet::new(), columns, time }
+    }
 }
 
 /// What a source or stage computes.
@@ -73,12 +82,6 @@ impl<'a> Meaning<'a> {
         Meaning { terms, node, inputs, updating, nodes: &plan.nodes[..=before.len()], ignores_filters, zone }
     }
 
-    fn rows(&mut self, base: Id, filters: BTreeSet<Id>, columns: Vec<Id>, time: Id) -> Rows {
-        let text = format!("{}{}", self.terms.text(base), clause("WHERE", &self.terms.list(&filters, " AND ")));
-        let id = self.terms.named("rows", Vec::from_iter([base].into_iter().chain(filters.iter().copied())), text);
-        Rows { id, base, filters, ignored: BTreeSet::new(), columns, time }
-    }
-
     /// The output of a node without state.
     pub(super) fn stateless(&mut self) -> Rows {
         let Rows { mut base, mut filters, mut columns, mut time, .. } = self.inputs[0].clone();
@@ -113,7 +116,7 @@ impl<'a> Meaning<'a> {
             }
             _ => {}
         }
-        Rows { ignored, ..self.rows(base, filters, columns, time) }
+        Rows { ignored, ..Rows::new(self.terms, base, filters, columns, time) }
     }
 
     fn ignored(&self) -> BTreeSet<Id> {
@@ -125,11 +128,11 @@ impl<'a> Meaning<'a> {
     pub(super) fn output(&mut self, definition: &Definition, state: Id) -> Rows {
         if let Op::Scan(scan) = &self.node.op {
             let (columns, time) = self.scanned(scan, &[state]);
-            return self.rows(state, BTreeSet::new(), columns, time);
+            return Rows::new(self.terms, state, BTreeSet::new(), columns, time);
         }
         let columns = definition.columns.iter().map(|column| result(self.terms, state, *column)).collect();
         let time = result(self.terms, state, definition.time.unwrap_or(state));
-        self.rows(state, BTreeSet::new(), columns, time)
+        Rows::new(self.terms, state, BTreeSet::new(), columns, time)
     }
 
     fn scanned(&mut self, scan: &Scan, state: &[Id]) -> (Vec<Id>, Id) {

@@ -3,8 +3,12 @@
 //! State is identified by what it computes, never by a name or position. `terms` and `meaning` give the rows and columns
 //! of both plans identities. `stages` then keeps each source and operator, computes it again or starts it empty,
 //! `sinks` checks that what was written before stays right, and `mapping` translates the result for the engine.
+//! `equivalence` and `graft` keep the saved nodes of inserts that only an optimizer has changed.
 
+mod conditions;
+mod equivalence;
 mod fit;
+mod graft;
 mod job;
 mod mapping;
 mod meaning;
@@ -14,6 +18,9 @@ mod sinks;
 mod stages;
 mod terms;
 
+pub use conditions::canonical;
+pub use equivalence::is_equivalent;
+pub use graft::graft;
 pub use report::{Fate, Report};
 
 use crate::functions::Functions;

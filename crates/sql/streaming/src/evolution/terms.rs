@@ -1,7 +1,9 @@
 //! Identities of values and of sets of rows. Equal terms have one id, so they never grow with the depth of a plan.
 
+use super::conditions::{Bound, canonical};
 use crate::data::{SqlType, Value};
 use crate::expr::Expr;
+use crate::functions::is_volatile;
 use crate::tables::Table;
 use foldhash::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,13 +64,17 @@ impl Terms {
 
     /// An expression over columns with these ids.
     pub(super) fn expr(&mut self, expr: &Expr, columns: &[Id]) -> Id {
+        self.canonical_expr(&canonical(expr), columns)
+    }
+
+    fn canonical_expr(&mut self, expr: &Expr, columns: &[Id]) -> Id {
         match expr {
             Expr::Column(at) => columns[*at],
             Expr::Literal(value, ty) => {
                 self.intern(Head::Literal(value.clone(), ty.clone()), Vec::new(), expr.describe(&[]))
             }
             Expr::Call(name, arguments, ty) => {
-                let parts: Vec<Id> = arguments.iter().map(|argument| self.expr(argument, columns)).collect();
+                let parts: Vec<Id> = arguments.iter().map(|argument| self.canonical_expr(argument, columns)).collect();
                 let names: Vec<String> = parts.iter().map(|part| self.text(*part).to_owned()).collect();
                 let shallow = Expr::Call(name.clone(), (0..parts.len()).map(Expr::Column).collect(), ty.clone());
                 self.intern(Head::Call(name.clone(), ty.clone()), parts, shallow.describe(&names))
@@ -79,7 +85,60 @@ impl Terms {
 
     /// The parts of a condition, whatever their order.
     pub(super) fn conjuncts(&mut self, condition: Option<&Expr>, columns: &[Id]) -> BTreeSet<Id> {
-        condition.cloned().into_iter().flat_map(Expr::conjuncts).map(|part| self.expr(&part, columns)).collect()
+        let parts = condition.map(canonical).into_iter().flat_map(Expr::conjuncts);
+        let parts = parts.map(|part| self.canonical_expr(&part, columns)).collect();
+        self.without_implied(&parts)
+    }
+
+    /// Leaves out the bounds that follow from another of these conditions, as `x > 1` does from `x = 5`.
+    pub(super) fn without_implied(&self, conditions: &BTreeSet<Id>) -> BTreeSet<Id> {
+        let bounds = Vec::from_iter(conditions.iter().filter_map(|id| Some((*id, self.bound(*id)?))));
+        let mut kept = conditions.clone();
+        for (id, (value, bound)) in &bounds {
+            let implies = |(other, (other_value, other_bound)): &(Id, (Id, Bound<'_>))| {
+                other != id && other_value == value && kept.contains(other) && other_bound.implies(*bound)
+            };
+            if bounds.iter().any(implies) {
+                kept.remove(id);
+            }
+        }
+        kept
+    }
+
+    /// The value that a condition compares with a constant, and how. Both have one type, as in every stored call.
+    fn bound(&self, condition: Id) -> Option<(Id, Bound<'_>)> {
+        let Term { head: Head::Call(operator, _), parts, .. } = &self.terms[condition] else { return None };
+        let [value, constant] = parts[..] else { return None };
+        let Head::Literal(constant, ty) = &self.terms[constant].head else { return None };
+        let is_comparison = matches!(operator.as_str(), "=" | "<>" | "<" | "<=" | ">" | ">=");
+        (is_comparison && !constant.is_null() && !ty.is_nested()).then_some((value, Bound { operator, constant }))
+    }
+
+    /// Whether a term is computed from these and from constants alone.
+    pub(super) fn is_function_of(&self, id: Id, arguments: &[Id]) -> bool {
+        let mut open = vec![id];
+        let mut seen = BTreeSet::new();
+        while let Some(id) = open.pop() {
+            if arguments.contains(&id) || !seen.insert(id) {
+                continue;
+            }
+            match &self.terms[id].head {
+                Head::Literal(..) => {}
+                Head::Call(name, _) if !is_volatile(name) => open.extend(&self.terms[id].parts),
+                Head::Call(..) | Head::Other(_) => return false,
+            }
+        }
+        true
+    }
+
+    /// Whether no row meets all of these conditions, because one is constant or two bounds exclude each other.
+    pub(super) fn are_never_true(&self, conditions: &BTreeSet<Id>) -> bool {
+        let is_false = |id: &Id| matches!(self.terms[*id].head, Head::Literal(Value::Null | Value::Bool(false), _));
+        let bounds = Vec::from_iter(conditions.iter().filter_map(|id| self.bound(*id)));
+        let is_excluded = |(value, bound): &(Id, Bound<'_>)| {
+            bounds.iter().any(|(other_value, other)| other_value == value && other.implies(bound.negated()))
+        };
+        conditions.iter().any(is_false) || bounds.iter().any(is_excluded)
     }
 
     /// The name of a lookup table, or the one that it had before it was renamed.

@@ -20,6 +20,20 @@ pub struct Scan {
     pub watermark: Option<(usize, Expr)>,
 }
 
+impl Scan {
+    /// Its output columns, as expressions over all columns of the table.
+    pub fn values_over_table(&self) -> Vec<Expr> {
+        self.projection.iter().map(|value| value.substitute(&|column| Expr::Column(self.read[column]))).collect()
+    }
+
+    /// Its event time and its watermark, as expressions over all columns of the table.
+    pub fn time_over_table(&self) -> Option<(Expr, Expr)> {
+        let (time, watermark) = self.watermark.as_ref()?;
+        let values = self.values_over_table();
+        Some((values[*time].clone(), watermark.substitute(&|column| values[column].clone())))
+    }
+}
+
 /// One column of an ordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SortKey {

@@ -259,6 +259,11 @@ impl Functions {
         self.registered.contains_key(name) || self.declared().contains_key(name)
     }
 
+    /// The types of the arguments and of the result of an embedder's function.
+    pub fn registered_types(&self, name: &str) -> Option<(&[SqlType], &SqlType)> {
+        self.registered.get(name).map(|function| (&function.arguments[..], &function.result))
+    }
+
     /// An embedder's aggregate function.
     pub(crate) fn aggregate(&self, name: &str) -> Option<Arc<dyn AggregateFunction>> {
         if let Code::Aggregate(function) = &self.registered.get(name)?.code { Some(function.clone()) } else { None }

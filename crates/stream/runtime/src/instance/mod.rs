@@ -165,6 +165,10 @@ impl Instance {
         if let Some(restore) = &self.pipeline.restore {
             restore::load(self, restore).await?;
         }
+        if self.pipeline.dataflow.refusal.is_some() {
+            // The runtime fails the pipeline when all shards have come this far.
+            return std::future::pending().await;
+        }
         let split = SplitRow::load(&self.endpoint.port.rows, self.layout())?;
         let stepper = stepper::Stepper::load(self, &split).await?;
         let mut tasks: Vec<BoxFuture<'_, _>> = vec![Box::pin(stepper.work())];

@@ -4,6 +4,7 @@ use super::folder::Folder;
 use super::operations::Reporter;
 use crate::control::find;
 use crate::query::Probe;
+use crate::refusal;
 use crate::runtime::Runtime;
 use futures::{StreamExt, stream};
 use keystead_base::clock::{self, Instant};
@@ -43,6 +44,7 @@ impl Runtime {
         self.env.cluster.refresh().await?;
         if !is_launched(&self.env.cluster.view(), &row)? {
             let (dataflow, partitions) = (self.dataflow_of(&row)?, self.env.cluster.view().shards_at_launch());
+            refusal::check_restore(&dataflow, &self.env.cluster.view())?;
             let plan = Plan::new(saved, &dataflow, partitions, may_drop).map_err(|error| folder.refusal(&error))?;
             let plan = Arc::new(plan);
             verify(&folder, plan.saved().files().cloned().collect(), Some(plan.clone()), progress).await?;

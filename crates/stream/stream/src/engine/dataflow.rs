@@ -65,6 +65,8 @@ pub struct Dataflow {
     /// The sources that peers without data may read.
     #[doc(hidden)]
     pub portable: BTreeSet<usize>,
+    /// Why this code must not process events. A pipeline with it fails, and keeps its state for a savepoint.
+    pub refusal: Option<Error>,
 }
 
 impl Dataflow {
@@ -96,6 +98,7 @@ impl Dataflow {
             alignments: BTreeMap::new(),
             resources: BTreeMap::new(),
             portable: BTreeSet::new(),
+            refusal: None,
         })
     }
 

@@ -22,12 +22,6 @@ pub(crate) const EQUALS_ANY: &str = "keystead_equals_any";
 const MAX_ELEMENTS: usize = 65_535;
 const TIME_PER_ELEMENT: Duration = Duration::from_millis(2);
 
-/// Whether a stored text may have a cast to which 0.1.1 gave another type.
-pub(crate) fn may_have_retyped_cast(sql: &str) -> bool {
-    let sql = sql.to_lowercase().replace(char::is_whitespace, "");
-    ["::float", "::numeric", "::decimal", "asfloat(", "numeric[]"].iter().any(|cast| sql.contains(cast))
-}
-
 /// Reads a constant as Postgres does.
 pub(super) fn read(text: &str, ty: Type) -> Result<Parameter> {
     codec::text::read(text, ty).map_err(|error| match error {

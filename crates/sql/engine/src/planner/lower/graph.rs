@@ -73,14 +73,14 @@ pub(in crate::planner) struct Graph {
     /// Whether it also uses the operators that would change the plans, and so the state, of statements that can do
     /// without them: those for volatile values of updated rows, and for joins and deduplication by a joined time.
     pub(in crate::planner) is_second_try: bool,
-    /// The random calls of what is being lowered. `None` with the rules of 0.1.1, by which equal ones are shared.
-    pub(super) draws: Option<Draws>,
+    /// The random calls of what is being lowered.
+    pub(super) draws: Draws,
     /// Those of each node that has any.
     drawn: BTreeMap<usize, Draws>,
 }
 
 impl Graph {
-    pub(in crate::planner) fn new(functions: &Functions, has_first_rules: bool) -> Self {
+    pub(in crate::planner) fn new(functions: &Functions) -> Self {
         Graph {
             functions: functions.clone(),
             nodes: Vec::new(),
@@ -88,7 +88,7 @@ impl Graph {
             is_batch: false,
             follows_clock: false,
             is_second_try: false,
-            draws: (!has_first_rules).then(Draws::new),
+            draws: Draws::new(),
             drawn: BTreeMap::new(),
         }
     }
@@ -123,7 +123,7 @@ impl Graph {
         let same_types =
             |node: &Node| node.columns.iter().map(|column| &column.ty).eq(columns.iter().map(|column| &column.ty));
         let draws =
-            self.draws.as_ref().filter(|it| !it.is_empty() && op.expressions().into_iter().any(Expr::is_volatile));
+            Some(&self.draws).filter(|it| !it.is_empty() && op.expressions().into_iter().any(Expr::is_volatile));
         let known = self.nodes.iter().enumerate().position(|(at, node)| {
             node.inputs == inputs && same_types(node) && node.op == op && self.drawn.get(&at) == draws
         });

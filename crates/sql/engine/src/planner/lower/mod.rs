@@ -43,7 +43,7 @@ impl Graph {
 
     /// The result has the columns of `plan`'s schema, in their order.
     fn lower(&mut self, plan: &LogicalPlan) -> Result<Rel> {
-        let outer = self.draws.as_mut().map(|current| std::mem::replace(current, draws::of(plan)));
+        let outer = std::mem::replace(&mut self.draws, draws::of(plan));
         let lowered = self.lower_node(plan);
         self.draws = outer;
         lowered

@@ -27,14 +27,12 @@ pub(super) fn normalize<T: VisitMut>(
     parameters: Option<&[Parameter]>,
 ) -> Result<bool> {
     scopes::name_subqueries(tree)?;
-    let rows = (!environment.has_first_rules).then(RowComparisons::default);
-    let idioms = (!environment.has_first_rules).then_some(Idioms { parameters });
     let mut normalizer = Normalizer {
         environment,
         parameters,
         relations: BTreeSet::new(),
-        rows,
-        idioms,
+        rows: RowComparisons::default(),
+        idioms: Idioms { parameters },
         windows: NamedWindows::default(),
         has_using: false,
     };
@@ -64,8 +62,8 @@ struct Normalizer<'a> {
     parameters: Option<&'a [Parameter]>,
     /// The names and aliases of the tables so far.
     relations: BTreeSet<String>,
-    rows: Option<RowComparisons>,
-    idioms: Option<Idioms<'a>>,
+    rows: RowComparisons,
+    idioms: Idioms<'a>,
     windows: NamedWindows,
     has_using: bool,
 }
@@ -91,7 +89,7 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
-        if self.environment.has_first_rules { ControlFlow::Continue(()) } else { self.windows.pre_visit_select(select) }
+        self.windows.pre_visit_select(select)
     }
 
     fn post_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Error> {
@@ -103,23 +101,16 @@ impl VisitorMut for Normalizer<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        if !self.environment.has_first_rules {
-            self.windows.pre_visit_expr(expr)?;
-        }
-        if let Expr::Cast { data_type: ast::DataType::Time(digits, _), .. } = expr {
-            digits.take_if(|_| self.environment.has_first_rules);
-        }
+        self.windows.pre_visit_expr(expr)?;
         if self.environment.functions.zone().is_some() {
             flow(rewrite::zones::rewrite(expr))?;
         }
-        flow(self.idioms.map_or(Ok(()), |idioms| idioms.rewrite(expr)))
+        flow(self.idioms.rewrite(expr))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        if !self.environment.has_first_rules {
-            flow(forms::rewrite(expr, self.environment))?;
-        }
-        flow(self.expr(expr).and_then(|()| self.rows.as_mut().map_or(Ok(()), |rows| rows.expand(expr))))
+        flow(forms::rewrite(expr, self.environment))?;
+        flow(self.expr(expr).and_then(|()| self.rows.expand(expr)))
     }
 }
 
@@ -141,13 +132,11 @@ impl Normalizer<'_> {
                 _ => return unsupported("FETCH with LIMIT, PERCENT or WITH TIES", "use LIMIT"),
             }
         }
-        if let (Some(idioms), Some(LimitClause::LimitOffset { limit, offset, .. })) =
-            (self.idioms, &mut query.limit_clause)
-        {
+        if let Some(LimitClause::LimitOffset { limit, offset, .. }) = &mut query.limit_clause {
             limit
                 .iter_mut()
                 .chain(offset.iter_mut().map(|offset| &mut offset.value))
-                .try_for_each(|count| idioms.count(count))?;
+                .try_for_each(|count| self.idioms.count(count))?;
         }
         let mut bodies = vec![&*query.body];
         while let Some(body) = bodies.pop() {
@@ -180,8 +169,8 @@ impl Normalizer<'_> {
         {
             *keys = std::mem::take(keys).into_iter().flat_map(group_window_keys).collect();
         }
-        if let (GroupByExpr::Expressions(keys, _), Some(rows)) = (&mut select.group_by, &mut self.rows) {
-            keys.iter_mut().try_for_each(|key| forms::list_sets(key, rows, self.environment))?;
+        if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
+            keys.iter_mut().try_for_each(|key| forms::list_sets(key, &mut self.rows, self.environment))?;
         }
         self.name_columns(&mut select.projection);
         match &mut select.distinct {

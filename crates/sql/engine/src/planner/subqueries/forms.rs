@@ -33,7 +33,7 @@ pub(in crate::planner) fn standardize(plan: LogicalPlan, environment: &Environme
             join_type: JoinType::Right | JoinType::Full,
             ..
         }) => Err(unsupported("USING or NATURAL is not supported in this join", "use ON, and COALESCE for the key")),
-        _ if environment.has_first_rules || !node.expressions().iter().any(has_subquery) => Ok(Transformed::no(node)),
+        _ if !node.expressions().iter().any(has_subquery) => Ok(Transformed::no(node)),
         _ => {
             let node = lift_scalars(node)?;
             let (forms, names) =

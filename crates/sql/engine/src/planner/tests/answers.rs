@@ -215,8 +215,6 @@ fn each_random_call_in_the_text_has_its_own_values() {
     ] {
         assert_eq!(count(&script, branch), expected, "{branch}");
     }
-    script.settings.has_first_rules = true;
-    assert_eq!(count(&script, "SELECT UUID() AS u FROM e"), "24");
 }
 
 #[test]

@@ -59,7 +59,11 @@ fn a_stored_view_keeps_the_types_that_it_had_before_the_planners_corrections() {
         ("BIGINT", keys, Some("4")),
         // The stored type cannot hold the left key.
         ("INT", "SELECT * FROM (SELECT 0.5 AS x) z LEFT JOIN (SELECT 1 AS x) y USING (x)", Some("0.5")),
+        ("FLOAT", "SELECT 4::float AS x", Some("4.0")),
+        // The join lost a column.
+        ("INT", "SELECT * FROM (SELECT 1 AS k) z JOIN (SELECT 1 AS k, 4 AS x) y USING (k)", Some("4")),
         ("DECIMAL(20, 8)", "SELECT 4e0 AS x", None),
+        ("INT", "SELECT 1.5 AS x UNION ALL SELECT 25e-1", None),
     ] {
         let mut script = Script::default();
         script.execute(&format!("CREATE VIEW v AS SELECT CAST(0 AS {ty}) AS x"), &[]).unwrap();

@@ -29,7 +29,7 @@ struct Scope<'a> {
     columns: &'a Columns,
     provider: &'a Provider<'a>,
     spells_out: bool,
-    /// Whether an ambiguous name stays the outer query's column, which 0.1.1 accepts in `HAVING` and `ORDER BY`.
+    /// Whether an ambiguous name stays the outer query's column, as it does in `HAVING` and `ORDER BY`.
     keeps_ambiguous: bool,
     /// Whether `source` has the tables before a lateral one.
     is_lateral: bool,

@@ -187,7 +187,7 @@ impl Source {
         value
     }
 
-    /// The places of `*`. As in 0.1.1, on which views and inserts depend, a join's key has that of the table whose name
+    /// The places of `*`. Stored views and inserts depend on them: a join's key has that of the table whose name
     /// sorts first.
     fn wildcard(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| self.keys.iter().all(|key| (&key.left).max(&key.right) != *column))

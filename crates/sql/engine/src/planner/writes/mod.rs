@@ -80,7 +80,7 @@ impl<'a> RowPlanner<'a> {
     }
 
     fn environment(&self) -> &Environment {
-        self.environment.get_or_init(|| Environment::streaming(&self.functions, false))
+        self.environment.get_or_init(|| Environment::streaming(&self.functions))
     }
 
     fn types(&self) -> Vec<SqlType> {

@@ -3,6 +3,7 @@
 mod temporary;
 
 use super::access::{self, Caller, Need, Resource, Role};
+use super::job::SavedPlan;
 use super::restore::Savepoint;
 use super::{Entries, Entry, Error, Host, Job, MapInfo, Result, Source, Store, job};
 use crate::data::{Column, Row, Value};
@@ -15,6 +16,7 @@ use keystead_sql_tables::store::Slots;
 use keystead_sql_tables::{self as direct, Gate, Pages, Transaction};
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::savepoint::Metadata;
+use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -32,8 +34,8 @@ pub(super) struct Permitted {
     needs: Vec<Need>,
     /// The [`job::RUN`] of its job.
     pub(super) run: Option<u32>,
-    /// Whether it has the rules of 0.1.1 for the sake of a running job.
-    pub(super) is_downgraded: bool,
+    /// The [`job::FINGERPRINT`] of its job.
+    pub(super) fingerprint: Option<String>,
     /// Whether it is part of a batch query, whose reads count for an open transaction.
     is_batch: bool,
 }
@@ -49,6 +51,23 @@ struct Record<'a> {
 impl Drop for Record<'_> {
     fn drop(&mut self) {
         self.caller.audit(self.action, self.resource, self.outcome.as_ref().copied());
+    }
+}
+
+impl Permitted {
+    /// The arguments of the job that runs it.
+    fn arguments(&self, statement: &Statement) -> Result<Json> {
+        let mut arguments = job::arguments(&self.plan, None)?;
+        if let Some(fingerprint) = &self.fingerprint {
+            arguments[job::FINGERPRINT] = fingerprint.as_str().into();
+        }
+        if let Some(text) = job::text_of(statement) {
+            arguments[job::STATEMENT] = text.into();
+        }
+        if let Some(run) = self.run {
+            arguments[job::RUN] = run.into();
+        }
+        Ok(arguments)
     }
 }
 
@@ -102,7 +121,7 @@ impl Guard {
     /// `is_stored` says whether an external table is one of the catalogue's, unchanged.
     pub(super) fn permit(&self, plan: Plan, is_stored: impl Fn(&Table) -> bool) -> Result<Permitted> {
         let needs = access::of_plan(&plan, is_stored)?;
-        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None, is_downgraded: false, is_batch: false })
+        self.check_all(&needs).map(|()| Permitted { plan, needs, run: None, fingerprint: None, is_batch: false })
     }
 
     /// Runs an administrative action and records it, also if its statement is cancelled.
@@ -129,13 +148,20 @@ impl Guard {
     }
 
     /// The plan of a job, if there is one that the caller may launch.
-    pub(super) fn plan_of_job(&self, name: &str) -> Option<Plan> {
+    pub(super) fn saved_plan(&self, name: &str) -> Option<SavedPlan> {
         let arguments = self.host.job_arguments(name).filter(|_| self.allows(Role::Admin, &pipeline(name)))?;
-        on_large_stack(|| job::plan_of(&arguments)).ok()
+        on_large_stack(|| SavedPlan::read(&arguments)).ok()
     }
 
-    pub(super) fn may_have_first_rules(&self, name: &str) -> bool {
-        self.host.job_arguments(name).is_some_and(|arguments| arguments.get(job::CORRECTED).is_none())
+    /// As [`Guard::saved_plan`], without what the plan was made from.
+    pub(super) fn plan_of_job(&self, name: &str) -> Option<Plan> {
+        self.saved_plan(name).map(|saved| saved.plan)
+    }
+
+    /// See [`Store::amend_job`].
+    pub(crate) async fn amend_job(&self, name: &str, old: &Json, new: &Json) -> Result<()> {
+        self.check(Role::Admin, &pipeline(name))?;
+        self.any_store()?.amend_job(name, old, new).await
     }
 
     pub(crate) fn partitions(&self) -> Result<Vec<Slots>> {
@@ -193,31 +219,10 @@ impl Guard {
     ) -> Result<()> {
         self.check_all(&plan.needs)?;
         self.check(Role::Admin, &pipeline(name))?;
-        let mut arguments = job::arguments(plan, None)?;
-        if let Some(launched) = self.host.job_arguments(name) {
-            on_large_stack(|| {
-                job::keep_stored_form(&mut arguments, plan, &launched);
-                Ok(())
-            })?;
-        }
-        // A repeated launch must have the job's arguments.
-        let is_corrected = match self.host.job_arguments(name) {
-            Some(launched) => launched.get(job::CORRECTED).is_some(),
-            None => !savepoint.is_some_and(Savepoint::keeps_plan),
+        let mut arguments = match self.repeated_arguments(name, plan).await? {
+            Some(arguments) => arguments,
+            None => plan.arguments(statement)?,
         };
-        if is_corrected {
-            arguments[job::CORRECTED] = true.into();
-        }
-        let text = match self.host.job_arguments(name) {
-            Some(launched) => launched.get(job::STATEMENT).cloned(),
-            None => job::text_of(statement).map(Into::into),
-        };
-        if let Some(text) = text {
-            arguments[job::STATEMENT] = text;
-        }
-        if let Some(run) = plan.run {
-            arguments[job::RUN] = run.into();
-        }
         let (action, launch) = match savepoint {
             Some(Savepoint { path, may_drop, options, job, .. }) => {
                 // The path may hold the state of any pipeline.
@@ -230,6 +235,20 @@ impl Guard {
             None => ("pipeline.launch", self.host.launch(name, arguments)),
         };
         self.audited(action, &format!("pipeline:{name}"), launch).await
+    }
+
+    /// The arguments of the job with this name, if it has this plan. A launch that is repeated must have them.
+    async fn repeated_arguments(&self, name: &str, plan: &Permitted) -> Result<Option<Json>> {
+        let Some(arguments) = self.host.job_arguments(name) else { return Ok(None) };
+        let Ok(launched) = on_large_stack(|| SavedPlan::read(&arguments)) else { return Ok(None) };
+        if launched.plan != plan.plan || arguments[job::RUN] != Json::from(plan.run) {
+            return Ok(None);
+        }
+        let Some(confirmed) = launched.legacy.and_then(|legacy| legacy.confirm(&arguments)) else {
+            return Ok(Some(arguments));
+        };
+        self.amend_job(name, &arguments, &confirmed).await?;
+        Ok(Some(confirmed))
     }
 
     /// Starts a stopped job again, as its savepoint has it.
@@ -329,10 +348,8 @@ impl Guard {
         definitions: (&str, &str),
     ) -> Result<()> {
         self.check(Role::Admin, &Resource::Grid)?;
-        let (lease, mut arguments) = (self.host.lease(standby)?, job::arguments(plan, None)?);
-        arguments[job::CORRECTED] = true.into();
-        arguments[job::STATEMENT] = job::text_of(statement).into();
-        arguments[job::RUN] = plan.run.into();
+        let arguments = plan.arguments(statement)?;
+        let lease = self.host.lease(standby)?;
         let standby = (standby, job::arguments(beside, Some(&lease.owner))?);
         let replace = self.any_store()?.replace_view(view, (job, arguments), standby, definitions);
         self.audited("sql.create", &format!("table:{view}"), replace).await

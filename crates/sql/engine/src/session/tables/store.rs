@@ -40,6 +40,8 @@ pub trait Store: keystead_sql_tables::Store {
         standby: (&str, Json),
         definitions: (&str, &str),
     ) -> Result<()>;
+    /// Gives a job other arguments for the same stages, if it still has the `old` ones. If it has failed, it runs again.
+    async fn amend_job(&self, name: &str, old: &Json, new: &Json) -> Result<()>;
     /// Replaces definitions together, each by its name, its old text and its new one.
     async fn replace_objects(&self, changes: &[(&str, Option<&str>, Option<&str>)]) -> Result<()>;
     /// Creates a map unless it exists.

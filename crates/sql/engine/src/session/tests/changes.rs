@@ -6,7 +6,7 @@ use keystead_sql_streaming::evolution::{self, Fate, Options, Output};
 use keystead_stream::engine::savepoint::Channel;
 
 /// The savepoint is taken after the rows whose `id` is below this.
-const CUT: u64 = 30;
+pub(super) const CUT: u64 = 30;
 
 /// `e` and `f` only add rows, `u` has upserts by `k`, and `c` is a changelog without a key.
 fn sources() -> String {
@@ -39,7 +39,7 @@ fn sources() -> String {
 }
 
 /// A job of inserts. Each has the form `TABLE KEY COLUMNS: QUERY`, with a letter for each column and `-` for no key.
-fn inserts(inserts: &[&str]) -> String {
+pub(super) fn inserts(inserts: &[&str]) -> String {
     let one = |insert: &&str| {
         let (head, query) = insert.split_once(':').unwrap();
         let [table, key, columns] = head.split(' ').collect::<Vec<_>>()[..] else { panic!("{head}") };

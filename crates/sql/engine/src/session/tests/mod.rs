@@ -1,6 +1,7 @@
 //! Jobs that are changed across a savepoint, in the engine's harness.
 
 mod changes;
+mod optimizer;
 mod random;
 
 use super::views::write_to_map;
@@ -16,20 +17,36 @@ use keystead_stream::testing::{Harness, Setup};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
-/// Plans the insert or the materialized view that ends a script.
-fn plan(script: &str, saved: Option<&Plan>) -> Plan {
-    let (mut catalog, functions, mut settings) = (Catalog::default(), Functions::default(), Settings::default());
-    let mut statements = syntax::parse(script).unwrap_or_else(|error| panic!("{script}: {error}"));
-    let last = statements.pop().unwrap();
-    for statement in statements {
-        if let Statement::Set(Some((key, value))) = &statement {
-            settings.set(key, value).unwrap();
-            continue;
+/// The statement that ends a script, with the definitions and settings before it.
+pub(crate) struct Script {
+    pub(crate) statement: Statement,
+    pub(crate) catalog: Catalog,
+    pub(crate) settings: Settings,
+}
+
+impl Script {
+    pub(crate) fn parse(script: &str) -> Script {
+        let mut statements = syntax::parse(script).unwrap_or_else(|error| panic!("{script}: {error}"));
+        let last = statements.pop().unwrap();
+        let mut catalog = Catalog::default();
+        let mut settings = Settings::default();
+        for statement in statements {
+            if let Statement::Set(Some((key, value))) = &statement {
+                settings.set(key, value).unwrap();
+                continue;
+            }
+            let Statement::Create(create) = statement else { panic!("{script} does not start with definitions") };
+            let entry = planner::define(&create, &catalog, &Functions::default()).unwrap();
+            catalog.entries.insert(create.name.text, entry);
         }
-        let Statement::Create(create) = statement else { panic!("{script} does not start with definitions") };
-        let entry = planner::define(&create, &catalog, &functions).unwrap();
-        catalog.entries.insert(create.name.text, entry);
+        Script { statement: last, catalog, settings }
     }
+}
+
+/// Plans the insert or the materialized view that ends a script.
+pub(crate) fn plan(script: &str, saved: Option<&Plan>) -> Plan {
+    let Script { statement: last, catalog, mut settings } = Script::parse(script);
+    let functions = Functions::default();
     saved.into_iter().for_each(|saved| settings.follow(saved));
     let planned = planner::plan(&last, &catalog, &settings, &functions, &[]);
     let mut plan = planned.unwrap_or_else(|error| panic!("{}: {error}", script.lines().last().unwrap()));
@@ -65,7 +82,11 @@ impl Job {
     }
 
     fn change(&mut self, script: &str, options: Options, may_drop: bool) -> Result<Job> {
-        let (old, plan) = (self.plan.clone(), plan(script, Some(&self.plan)));
+        self.continue_with(plan(script, Some(&self.plan)), options, may_drop)
+    }
+
+    fn continue_with(&mut self, plan: Plan, options: Options, may_drop: bool) -> Result<Job> {
+        let old = self.plan.clone();
         let (mut dataflow, new) = (dataflow::build(&plan, &Functions::default())?, plan.clone());
         dataflow.set_mapper(Arc::new(move |saved, may_drop| {
             let (report, mapping) = evolution::compare((saved, &old), &new, options, &Functions::default())?;

@@ -2,12 +2,15 @@
 
 use crate::data::{Column, Row, SqlType, Value};
 use crate::functions::Functions;
+use crate::session::job::{self, SavedPlan};
 use crate::session::{
     Caller, DEFAULT_MEMORY_BYTES, Engine, Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Reply, Request,
     Resource, Result, Role, Source,
 };
 use bytes::Bytes;
 use futures::TryStreamExt;
+use keystead_stream::ErrorPolicy;
+use keystead_stream::engine::savepoint::Metadata;
 use parking_lot::Mutex;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -38,6 +41,38 @@ async fn a_repeated_launch_has_the_same_plan_and_a_later_job_of_that_name_has_an
     assert_ne!(launch(&grid).await, first);
 }
 
+/// The saved plan is another statement's, as if another optimizer had made it.
+#[tokio::test]
+async fn an_unchanged_job_runs_its_saved_plan_and_a_changed_one_is_planned() {
+    let script = |condition: &str| {
+        format!(
+            "CREATE TEMPORARY TABLE s (n INT) WITH ('connector' = 'datagen');
+             CREATE TEMPORARY TABLE o (n INT) WITH ('connector' = 'blackhole');
+             INSERT INTO o SELECT n FROM s WHERE {condition}"
+        )
+    };
+    let grid = Arc::new(Grid::default());
+    let launch = async |script: String| {
+        run(&grid, &script).await.unwrap();
+        grid.job.lock().take().unwrap()
+    };
+    let mut saved = launch(script("n >= 2")).await;
+    saved["secret_fingerprint"] = launch(script("n > 1")).await["secret_fingerprint"].take();
+    let graph = job::factory(Functions::default())(&saved).unwrap().graph().clone();
+    let metadata = Metadata { kind: job::KIND.to_owned(), arguments: saved.to_string(), graph, ..Metadata::default() };
+    *grid.savepoint.lock() = Some(metadata);
+
+    let restore = async |script: String| {
+        let arguments = launch(format!("SET 'execution.state-recovery.path' = 'unused'; {script}")).await;
+        SavedPlan::read(&arguments).unwrap().plan
+    };
+    let saved = SavedPlan::read(&saved).unwrap().plan;
+    assert_eq!(restore(script("n > 1")).await, saved);
+    let lenient = restore(format!("SET 'pipeline.on-error' = 'dead-letter'; {}", script("n > 1"))).await;
+    assert_eq!((&lenient.nodes, lenient.on_error), (&saved.nodes, ErrorPolicy::DeadLetter));
+    assert!(crate::plan::explain(&restore(script("n > 3")).await).contains("n > 3"));
+}
+
 #[tokio::test]
 async fn a_batch_query_has_the_partitions_evaluate_any_function() {
     let grid = Arc::new(Grid::default());
@@ -64,6 +99,7 @@ fn a_users_function_can_take_the_name_of_one_that_gives_way() {
 #[derive(Default)]
 struct Grid {
     job: Mutex<Option<Json>>,
+    savepoint: Mutex<Option<Metadata>>,
     random: AtomicU64,
 }
 
@@ -102,8 +138,13 @@ impl Host for Grid {
         unreachable!()
     }
 
-    async fn restore(&self, _: &str, _: Json, _: &str, _: bool) -> Result<()> {
-        unreachable!()
+    async fn restore(&self, _: &str, arguments: Json, _: &str, _: bool) -> Result<()> {
+        *self.job.lock() = Some(arguments);
+        Ok(())
+    }
+
+    async fn saved(&self, _: &str) -> Result<Option<Metadata>> {
+        Ok(self.savepoint.lock().clone())
     }
 
     async fn jobs(&self) -> Result<Vec<Job>> {

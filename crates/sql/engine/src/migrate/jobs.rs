@@ -1,0 +1,112 @@
+//! Reads the arguments of the jobs of 0.1.1 and 0.1.2, which have no fingerprint.
+//!
+//! The planner of 0.1.1 got some statements wrong, and stored only the plan. 0.1.2 added the statement's text, and marked
+//! the plans of its corrected planner. It kept a plan of 0.1.1, with the text but unmarked, if the state fitted no other.
+
+use super::{doubts, unchanged};
+use crate::plan::{FORMAT, Plan};
+use crate::planner::Settings;
+use crate::session::fingerprint::Job;
+use crate::session::job::{self, STATEMENT};
+use crate::session::views::view_of_job;
+use keystead_sql_streaming::evolution::{RECOVERY_PATH, is_equivalent};
+use keystead_stream::{Error, ErrorKind};
+use serde_json::Value as Json;
+
+/// Present if the corrected planner has made the plan, or one that is equivalent.
+const CORRECTED: &str = "corrected";
+/// Present if the corrected planner has been found to make another plan of the job's statement.
+const DIFFERS: &str = "differs";
+
+/// What is known about a plan of an earlier release.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Legacy {
+    /// It is right.
+    Corrected { statement: Option<String> },
+    /// It is one of 0.1.1, and has not been compared with its statement.
+    Unchecked,
+    /// It is one of 0.1.1, and not what its statement gives today.
+    Differs,
+}
+
+fn classify(arguments: &Json) -> Legacy {
+    let statement = arguments[STATEMENT].as_str().map(str::to_owned);
+    if arguments.get(CORRECTED).is_some() {
+        Legacy::Corrected { statement }
+    } else if statement.is_some() || arguments.get(DIFFERS).is_some() {
+        Legacy::Differs
+    } else {
+        Legacy::Unchecked
+    }
+}
+
+/// Whether a SQL job may be a view's whose plan has not been compared with its statement. This does not read the plan.
+pub fn awaits_review(name: &str, arguments: &Json) -> bool {
+    view_of_job(name).is_some() && arguments.get(job::FINGERPRINT).is_none() && classify(arguments) == Legacy::Unchecked
+}
+
+/// A job's arguments, with the result of comparing its plan with today's plan of its statement.
+pub(super) fn with_verdict(arguments: &Json, is_equivalent: bool) -> Json {
+    let mut arguments = arguments.clone();
+    arguments[if is_equivalent { CORRECTED } else { DIFFERS }] = true.into();
+    arguments
+}
+
+impl Legacy {
+    /// `None` if the plan was stored in today's format.
+    pub(crate) fn of(stored: &Plan, arguments: &Json) -> Option<Legacy> {
+        (stored.format < FORMAT).then(|| classify(arguments))
+    }
+
+    pub(crate) fn lacks_corrections(&self) -> bool {
+        !matches!(self, Legacy::Corrected { .. })
+    }
+
+    /// A job's arguments once its launch has been repeated with the same plan, if that tells something new.
+    pub(crate) fn confirm(&self, arguments: &Json) -> Option<Json> {
+        (*self == Legacy::Unchecked).then(|| with_verdict(arguments, true))
+    }
+
+    /// Whether `saved` is a right plan of a job, of which `fresh` is today's plan.
+    pub(crate) fn is_plan_of(&self, saved: &Plan, job: &Job<'_>, settings: &Settings, fresh: &Plan) -> bool {
+        if let Legacy::Corrected { statement: Some(text) } = self
+            && unchanged::has_same_inputs(saved, text, job, settings, fresh)
+        {
+            return true;
+        }
+        is_equivalent(saved, fresh)
+    }
+
+    /// Why the plan must not run.
+    pub(crate) fn refusal(&self, plan: &Plan) -> Option<Error> {
+        let from_savepoint = format!(
+            "SET '{RECOVERY_PATH}' to the job's savepoint (STOP JOB ... WITH SAVEPOINT takes one) and run its statement, \
+             which keeps the state that fits; see docs/SQL-CHANGES.md"
+        );
+        let (cause, remedy) = match (self, doubts::find(plan)) {
+            (Legacy::Corrected { .. }, _) | (Legacy::Unchecked, None) => return None,
+            (Legacy::Unchecked, Some(doubt)) => (
+                format!("the job has a plan of 0.1.1, which may be wrong: {doubt}"),
+                format!("if the job exists, run its INSERT again with its 'pipeline.name'; or {from_savepoint}"),
+            ),
+            (Legacy::Differs, doubt) => {
+                let why = doubt.map(|doubt| format!(": {doubt}")).unwrap_or_default();
+                (format!("the job has a plan of 0.1.1, and its statement gives another one today{why}"), from_savepoint)
+            }
+        };
+        Some(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy))
+    }
+
+    /// Adds to a restore's refusal why even an unchanged statement may not fit the savepoint.
+    pub(crate) fn explain_misfit(&self, saved: &Plan, error: &Error) -> Error {
+        let mut cause = error.cause().to_owned();
+        let mut remedy = error.remedy().to_owned();
+        if !self.lacks_corrections() {
+            remedy +=
+                "; if nothing has changed, `keystead pipeline run --from-savepoint` continues with the saved plan";
+        } else if let Some(doubt) = doubts::find(saved) {
+            cause += &format!("; the savepoint has a plan of 0.1.1, which may be wrong: {doubt}");
+        }
+        Error::new(error.kind(), cause).with_remedy(remedy)
+    }
+}

@@ -1,0 +1,9 @@
+//! Reads what earlier releases have stored, and converts it to today's form.
+
+mod doubts;
+pub mod jobs;
+mod review;
+#[cfg(test)]
+mod tests;
+mod unchanged;
+pub(crate) mod views;

@@ -1,0 +1,126 @@
+//! Plans without a fingerprint. Today's plan of one statement stands in for an earlier release's plan of another.
+
+use super::jobs::{Legacy, awaits_review, with_verdict};
+use crate::functions::Functions;
+use crate::plan::Plan;
+use crate::session::fingerprint::Job;
+use crate::session::job::{self, SavedPlan};
+use crate::session::tests::{Script, plan};
+use serde_json::{Value as Json, json};
+
+const TABLES: &str = "
+    CREATE TABLE t (k INT, v INT, f DOUBLE, b BYTES, ts TIMESTAMP(3), twice AS v * 2, pt AS PROCTIME(), WATERMARK FOR ts AS ts)
+      WITH ('connector' = 'datagen');
+    CREATE TABLE o (s STRING) WITH ('connector' = 'blackhole');
+    CREATE VIEW large AS SELECT * FROM t WHERE v > 5;";
+
+fn insert(query: &str) -> String {
+    format!("{TABLES} INSERT INTO o SELECT CAST(x AS STRING) FROM ({query})")
+}
+
+/// The arguments with which 0.1.1 would have stored a plan.
+fn released(plan: Plan) -> Json {
+    job::arguments(&Plan { format: 1, ..plan }, None).unwrap()
+}
+
+fn refusal(arguments: &Json) -> Option<String> {
+    job::factory(Functions::default())(arguments).unwrap().refusal.map(|error| error.cause().to_owned())
+}
+
+#[test]
+fn a_plan_that_a_corrected_mistake_could_give_does_not_run_until_it_is_confirmed() {
+    for (query, doubt) in [
+        ("SELECT SUM(v) OVER (ORDER BY pt) AS x FROM t", "named windows"),
+        ("SELECT v AS x FROM t ORDER BY v LIMIT 2", "named windows"),
+        ("SELECT v AS x FROM t WHERE k NOT IN (SELECT v FROM t)", "subqueries"),
+        ("SELECT (SELECT MAX(v) FROM t) AS x FROM t", "subqueries"),
+        ("SELECT k AS x FROM t JOIN (SELECT v, COUNT(*) FROM t GROUP BY v) u ON k = u.v", "subqueries"),
+        ("SELECT u.k AS x FROM t LEFT JOIN t u ON t.k = u.k", "USING"),
+        ("SELECT u.v AS x FROM t JOIN t u ON t.k IS NOT DISTINCT FROM u.k", "IS NOT DISTINCT FROM"),
+        ("SELECT CAST(f AS DECIMAL(30, 15)) AS x FROM t", "rounded"),
+        ("SELECT (k = v) = (k > 1) AS x FROM t", "precedence"),
+        ("SELECT CAST(ts AS TIME) AS x FROM t", "TIME(p)"),
+        ("SELECT UUID() AS x FROM t", "UUID"),
+        ("SELECT b = X'5C783030' AS x FROM t", "beside bytes"),
+    ] {
+        let plan = plan(&insert(query), None);
+        assert_eq!(refusal(&job::arguments(&plan, None).unwrap()), None, "{query}");
+        let arguments = released(plan);
+        assert!(refusal(&arguments).is_some_and(|cause| cause.contains(doubt)), "{query}: {:?}", refusal(&arguments));
+        assert_eq!(refusal(&with_verdict(&arguments, true)), None, "{query}");
+    }
+}
+
+#[test]
+fn only_a_view_is_in_doubt_for_a_comparison_with_the_clock() {
+    let query = "SELECT v AS x FROM t WHERE ts > NOW() - INTERVAL '1' HOUR";
+    let view = plan(&format!("{TABLES} CREATE MATERIALIZED VIEW m AS {query}"), None);
+    assert!(refusal(&released(view)).is_some_and(|cause| cause.contains("NOW()")));
+    assert_eq!(refusal(&released(plan(&insert(query), None))), None);
+}
+
+#[test]
+fn a_sound_plan_runs_unless_its_statement_is_known_to_give_another() {
+    for query in [
+        "SELECT SUM(v) AS x FROM large WHERE (k > 1) IS TRUE GROUP BY k",
+        "SELECT SUM(v) OVER (PARTITION BY k ORDER BY ts) AS x FROM t",
+        "SELECT u.v AS x FROM t JOIN t u ON t.k = u.k AND t.v < u.v",
+        "SELECT CAST(f AS DECIMAL(10, 2)) AS x FROM t",
+    ] {
+        let mut arguments = released(plan(&insert(query), None));
+        assert_eq!(refusal(&arguments), None, "{query}");
+        assert!(refusal(&with_verdict(&arguments, false)).is_some_and(|cause| cause.contains("another one today")));
+        // So 0.1.2 stored a plan that it had kept for the sake of the state.
+        arguments[job::STATEMENT] = query.into();
+        assert!(refusal(&arguments).is_some(), "{query}");
+    }
+}
+
+#[test]
+fn a_view_is_reviewed_once() {
+    let arguments = released(plan(&format!("{TABLES} CREATE MATERIALIZED VIEW m AS SELECT v FROM t"), None));
+    assert!(awaits_review("view-m", &arguments));
+    assert!(!awaits_review("m", &arguments));
+    assert!(!awaits_review("view-m", &with_verdict(&arguments, true)));
+    assert!(!awaits_review("view-m", &with_verdict(&arguments, false)));
+    assert!(!awaits_review("view-m", &json!({ job::FINGERPRINT: "0" })));
+}
+
+/// Whether the script `now` keeps the plan of the script `planned`, which 0.1.2 has stored with the statement of `now`.
+fn keeps_plan(planned: &str, now: &str, is_corrected: bool) -> bool {
+    let Script { statement, catalog, settings } = Script::parse(now);
+    let mut arguments = released(plan(planned, None));
+    arguments[job::STATEMENT] = job::text_of(&statement).into();
+    if is_corrected {
+        arguments = with_verdict(&arguments, true);
+    }
+    let SavedPlan { plan: saved, legacy, .. } = SavedPlan::read(&arguments).unwrap();
+    let job = Job::new(&statement, &[], &catalog, &Functions::default()).unwrap();
+    legacy.is_some_and(|legacy: Legacy| legacy.is_plan_of(&saved, &job, &settings, &plan(now, Some(&saved))))
+}
+
+#[test]
+fn a_corrected_plan_is_kept_whatever_the_optimizer_did_if_its_text_and_tables_are_the_same() {
+    let query = "SELECT SUM(twice) OVER (PARTITION BY k ORDER BY ts) AS x FROM t WHERE v > 1";
+    let planned = insert(&query.replace("v > 1", "v >= 2"));
+    let now = insert(query);
+    assert!(keeps_plan(&planned, &now, true));
+    assert!(!keeps_plan(&planned, &now, false));
+    for (from, to) in [
+        ("v * 2", "v * 3"),
+        ("ts AS ts", "ts AS ts - INTERVAL '1' SECOND"),
+        ("'datagen'", "'datagen', 'rows-per-second' = '5'"),
+        ("INSERT", "SET 'table.exec.source.idle-timeout' = '1 s'; INSERT"),
+        ("INSERT", "SET 'table.local-time-zone' = 'Europe/Berlin'; INSERT"),
+    ] {
+        assert!(!keeps_plan(&planned, &now.replace(from, to), true), "{to}");
+    }
+}
+
+#[test]
+fn a_plan_over_a_view_is_kept_only_if_it_computes_the_same() {
+    let now = insert("SELECT SUM(v) AS x FROM large WHERE k IN (1, 2) GROUP BY k");
+    let planned = insert("SELECT SUM(v) AS x FROM t WHERE (k = 1 OR k = 2) AND v > 5 GROUP BY k");
+    assert!(keeps_plan(&planned, &now, true));
+    assert!(!keeps_plan(&planned, &now.replace("v > 5", "v > 6"), true));
+}

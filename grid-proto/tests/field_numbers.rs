@@ -1,6 +1,5 @@
 //! The contract's numbers never change: every field of `keystead.v1`, every value of its enums and
-//! every method is compared with the committed list. A line that is there may not go or change, and only
-//! a message, enum or service that is not released may gain one.
+//! every method is compared with the committed list. A line that is there may not go or change.
 
 use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorSet};

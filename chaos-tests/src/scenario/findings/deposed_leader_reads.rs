@@ -11,8 +11,7 @@ use super::ask::{TIMEOUT, get, put, put_if_absent, stamp};
 use super::trio::{Trio, direct};
 use crate::checks::Violation;
 use keystead::clock::sleep;
-use keystead::types::{Request, RunId, Slot};
-use keystead_base::types::{Command, Operation};
+use keystead_base::types::{Op, Request, RunId, Slot};
 use keystead_transactions::{ClaimId, Message};
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ pub(super) fn asked_about_a_claim(seed: u64) -> Vec<Violation> {
             return Err("1 was still to take itself for the leader".to_owned());
         }
         let question = Message::Ask(ClaimId { home: Slot(0), run: RunId(u64::MAX), number: 1 }).to(Slot(0));
-        let mut asked = trio.ask(1, Command::new(Operation::Step(question), TIMEOUT))?;
+        let mut asked = trio.ask(1, Request::new(Op::Step(question), TIMEOUT))?;
         sleep(Duration::from_millis(trio.dice.between(50, 800))).await;
         asked.must_wait("its leader is cut off")?;
         trio.heal();

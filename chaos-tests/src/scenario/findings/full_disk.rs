@@ -11,7 +11,7 @@ use crate::checks::Violation;
 use keystead::clock::sleep;
 use keystead::error::Error;
 use keystead::types::{JobId, JobState, JobStep, KeyCodec, Op, TaskPayload, Value, ValueCodec, slot_of};
-use keystead_base::types::Command;
+use keystead_base::types::Request;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -59,7 +59,7 @@ async fn script(peers: &Peers) -> ScriptResult {
     let queued = JobId::new(slot_of(b"b"), 1);
     let step = JobStep::Start { name: SLEEP.into(), key: "b".into(), payload, time_ms: TIME.as_millis() as u64 };
     node.router
-        .execute(Command::new(Op::Job { slot: queued.slot(), id: queued, step }, TIME), 0)
+        .execute(Request::new(Op::Job { slot: queued.slot(), id: queued, step }, TIME), 0)
         .await
         .map_err(text)?;
     disk.set_capacity(Some(disk.used()));

@@ -16,7 +16,7 @@ use keystead::clock::{Gate, Instant, sleep};
 use keystead::partition::executor::{QueuedJob, ReplyTo};
 use keystead::raft::GroupConfig;
 use keystead::types::NodeId;
-use keystead_base::types::Command;
+use keystead_base::types::Request;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -159,8 +159,7 @@ impl Trio {
     }
 
     /// Hands a request to a replica's executor.
-    pub(super) fn ask(&self, id: u64, request: impl Into<Command>) -> Result<Asked, String> {
-        let request = request.into();
+    pub(super) fn ask(&self, id: u64, request: Request) -> Result<Asked, String> {
         let what = format!("{:?} at {id}", request.op);
         crate::event!("ask", "{what}");
         let (sender, answer) = oneshot::channel();

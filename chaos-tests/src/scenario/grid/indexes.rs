@@ -13,8 +13,8 @@ use keystead::error::{Code, Error, Result};
 use keystead::meta::catalog;
 use keystead::node::{GridService, Node};
 use keystead::types::{ReplyBody, Value, ValueCodec};
-use keystead_base::types::table::{Action, Found, TableOp};
-use keystead_base::types::{Command, Operation};
+use keystead_base::types::table::{Action, Found, Outcome, TableOp};
+use keystead_base::types::{Op, Request};
 use keystead_index::{Column, Definition, Kind, Range, Scalar, Search, fingerprint};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -66,13 +66,12 @@ async fn search(node: &Node) -> Result<Option<Entries>> {
     let search = Search { index: fingerprint(&columns()), ranges, is_descending: false, top: None };
     let (partitions, mut all) = (node.snapshots.links().partitions(), Entries::new());
     for slots in partitions.iter().copied() {
-        let op = Operation::Table(TableOp { map: MAP.to_owned(), action: Action::Find(slots, search.clone()) });
+        let op = Op::Table(TableOp { map: MAP.to_owned(), action: Action::Find(slots, search.clone()) });
         let (read, ack) = Default::default();
-        let reply =
-            node.execute_command(Command { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 }, 0).await?;
-        let found =
-            if let ReplyBody::Task(reply) = reply.body { rmp_serde::from_slice(&reply.data).ok() } else { None };
-        let Some(Found::Entries { sorted, irregular, .. }) = found else { return Ok(None) };
+        let reply = node.execute(Request { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 }, 0).await?;
+        let ReplyBody::Table(Outcome::Found(Found::Entries { sorted, irregular, .. })) = reply.body else {
+            return Ok(None);
+        };
         for (key, value) in sorted.into_iter().chain(irregular) {
             if all.insert(key, value.data).is_some() {
                 return Err(Error::new(Code::CorruptRow, "a search has found an entry twice"));

@@ -65,6 +65,17 @@ fn requests() -> Vec<Request> {
             writes: vec![(key(), None), (key(), Some(value()))],
         },
         Op::Clear { map: map(), from: Some(cursor), until: Slot(SLOTS - 1), limit: 9 },
+        Op::Redis(redis::RedisBatch::for_key(key(), key())),
+        Op::Transaction(transaction::Transaction {
+            items: vec![transaction::Item {
+                map: map(),
+                key: key(),
+                affinity: None,
+                condition: Condition::Present,
+                action: transaction::Action::Put(value(), Some(5)),
+            }],
+            task: None,
+        }),
         Op::Task { name: "task".to_owned(), key: key(), payload: payload(), id: 3 },
     ];
     let stamp = SessionStamp {
@@ -104,9 +115,7 @@ fn again<T: Serialize + DeserializeOwned>(input: &[u8]) -> Result<T, String> {
 
 #[test]
 fn node_request() {
-    let seeds = requests()
-        .into_iter()
-        .map(|request| wire::encode(&Forward { request: request.into(), hops: 1 }).expect("encodes"));
+    let seeds = requests().into_iter().map(|request| wire::encode(&Forward { request, hops: 1 }).expect("encodes"));
     Fuzz::new("node_request", seeds).run(|input| match again::<wire::TracedForward>(input) {
         Ok(wire::TracedForward { request, traceparent, .. }) => {
             keystead_telemetry::spans::forwarded("fuzz", traceparent.as_deref());

@@ -26,7 +26,7 @@ pub use cluster::ports::{OpenBackend, Ports};
 pub use control::movement::MovementConfig;
 pub use control::recovery::{LostMember, LostPartition, RecoveryReport};
 pub use keystead_base::flow::background::BudgetConfig;
-pub use keystead_partition::executor::{Answer, Answered, StreamAnswer, StreamOutcome, StreamReply};
+pub use keystead_partition::executor::{StreamAnswer, StreamOutcome, StreamReply};
 pub use keystead_wire::{Stamped, Stamper};
 pub use leadership::elections::Elections;
 pub use leadership::parking::ParkingConfig;

@@ -7,7 +7,6 @@
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 
-mod compat;
 #[warn(missing_docs)]
 pub mod compute;
 mod ease;
@@ -28,7 +27,6 @@ mod sessions;
 mod state;
 mod watch;
 
-pub use compat::{read, rows_read, slot_in};
 pub use executor::cancelled::Cancelled;
 pub use executor::heat::{Heat, HeatReading};
 pub use fence::Fence;

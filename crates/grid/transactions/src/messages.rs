@@ -5,7 +5,7 @@ use crate::tables::{Check, Commit, Parts};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{HybridTime, MapDescriptor, MapId, Operation, RunId, Slot, SlotRange, StoredValue, msgpack};
+use keystead_base::types::{HybridTime, MapDescriptor, MapId, Op, RunId, Slot, SlotRange, StoredValue, msgpack};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -126,7 +126,7 @@ pub struct Look {
     /// The slots that the partition must have, or the read would miss rows.
     pub slots: SlotRange,
     /// Without one, only the mark is wanted.
-    pub read: Named<Option<(MapDescriptor, Operation)>>,
+    pub read: Named<Option<(MapDescriptor, Op)>>,
 }
 
 /// Locks the slots of some rows, all or none, and reads the rows. Sent again, it reads further rows of these slots.

@@ -15,7 +15,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::planted::{Bug, planted};
-use keystead_base::types::{Cursor, MapDescriptor, Op, Operation, ReplyBody, Slot, SlotRange, StoredValue};
+use keystead_base::types::{Cursor, MapDescriptor, Op, ReplyBody, Slot, SlotRange, StoredValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::pin::pin;
@@ -202,7 +202,7 @@ impl Snapshots {
 pub async fn look(
     links: &dyn Links,
     (snapshot, slots): (Option<u64>, SlotRange),
-    read: Option<(MapDescriptor, Operation)>,
+    read: Option<(MapDescriptor, Op)>,
 ) -> Result<(Mark, Option<ReplyBody>)> {
     let look = Message::Look(Box::new(Look { snapshot, slots, read: Named(read) }));
     ask(links, slots.first, look, RETRY_FOR).await.map(|(mark, Named(reply))| (mark, reply))
@@ -222,7 +222,7 @@ pub fn pages(
             let from @ Some(_) = from.filter(|from| from.slot <= until) else { return Ok(None) };
             let op =
                 Op::Scan { map: map.name.clone(), prefix, from, until, limit: PAGE_ENTRIES, max_bytes: PAGE_BYTES };
-            match look(&*links, (snapshot.as_ref().map(|it| it.id), slots), Some((map, op.into()))).await? {
+            match look(&*links, (snapshot.as_ref().map(|it| it.id), slots), Some((map, op))).await? {
                 (_, Some(ReplyBody::Page { entries, next })) => Ok(Some((entries, next))),
                 _ => Err(Error::internal("a scan has a reply of another kind")),
             }

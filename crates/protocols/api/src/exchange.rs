@@ -17,7 +17,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::check_wait;
-use keystead_base::types::{Command, Reply};
+use keystead_base::types::{Reply, Request};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,7 +48,7 @@ pub(super) trait Lane: Send + 'static {
     type Item: Send + 'static;
 
     /// Splits a message into validated requests.
-    fn split(message: Self::In, limits: &Limits) -> Vec<(Self::Tag, Result<Command>)>;
+    fn split(message: Self::In, limits: &Limits) -> Vec<(Self::Tag, Result<Request>)>;
     /// The reply to one request.
     fn item(tag: &Self::Tag, outcome: Result<Reply>) -> Self::Item;
     /// The encoded size of a reply in bytes.
@@ -128,12 +128,12 @@ enum Ended {
     ClientStalled,
 }
 
-fn bytes_of(request: &Result<Command>) -> usize {
+fn bytes_of(request: &Result<Request>) -> usize {
     request.as_ref().map_or(0, |request| request.op.footprint().size())
 }
 
 /// Takes the time that a request has waited in its stream off its deadline, or sheds it if too little would be left.
-fn after_wait(mut request: Command, waited: Duration) -> Result<Command> {
+fn after_wait(mut request: Request, waited: Duration) -> Result<Request> {
     let time = Duration::from_millis(request.deadline_ms.into());
     check_wait(waited, 1, time)?;
     request.deadline_ms = request.deadline_ms.saturating_sub(waited.as_millis() as u32).max(1);
@@ -153,7 +153,7 @@ async fn run<L: Lane>(
     let mut logged_out = std::pin::pin!(requester.logged_out());
     let mut refusal = None;
     let mut running = InFlight::<L>::new(edge);
-    let (mut backlog, mut backlog_bytes) = (VecDeque::<(L::Tag, Result<Command>, Instant)>::new(), 0);
+    let (mut backlog, mut backlog_bytes) = (VecDeque::<(L::Tag, Result<Request>, Instant)>::new(), 0);
     let mut open = true;
     let mut reply_bytes_estimate = FIRST_GUESS_BYTES;
     while open || !running.is_empty() || !backlog.is_empty() {
@@ -238,9 +238,9 @@ mod tests {
 
     #[test]
     fn the_wait_in_a_stream_counts_against_the_deadline() {
-        let op = keystead_base::types::Op::Get { map: "m".into(), key: "k".into() }.into();
+        let op = keystead_base::types::Op::Get { map: "m".into(), key: "k".into() };
         let (read, ack) = Default::default();
-        let request = Command { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 };
+        let request = Request { affinity: None, op, read, ack, stamp: None, deadline_ms: 1_000 };
         let left = |waited| after_wait(request.clone(), Duration::from_millis(waited)).map(|it| it.deadline_ms).ok();
         assert_eq!([0, 900, 901].map(left), [Some(1_000), Some(100), None]);
     }

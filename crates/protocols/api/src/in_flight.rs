@@ -12,7 +12,7 @@ use futures::{FutureExt, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::is_shed;
-use keystead_base::types::{Command, GroupId, Reply};
+use keystead_base::types::{GroupId, Reply, Request};
 use keystead_node::{StreamAnswer, StreamOutcome, StreamReply, spans};
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -96,7 +96,7 @@ impl<L: Lane> InFlight<L> {
     }
 
     /// Starts a request.
-    pub(super) fn begin(&mut self, tag: L::Tag, request: Result<Command>) {
+    pub(super) fn begin(&mut self, tag: L::Tag, request: Result<Request>) {
         let request = match request {
             Ok(request) => request,
             Err(error) => return self.route(tag, Err(error), false, Span::none()),
@@ -106,7 +106,7 @@ impl<L: Lane> InFlight<L> {
         let is_read = request.op.is_read();
         let timeout = Instant::now() + Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
         let span = spans::streamed(&request);
-        match self.edge.submit_here(request, StreamReply::for_command(ticket, self.sender.clone())) {
+        match self.edge.submit_here(request, StreamReply::new(ticket, self.sender.clone())) {
             Ok(group) => {
                 spans::place(&span, group);
                 self.fast_path.insert(ticket, Open { tag, is_read, group, timeout, span });
@@ -116,7 +116,7 @@ impl<L: Lane> InFlight<L> {
     }
 
     /// Sends a request through the router. `unsure`: an earlier fast-path attempt of this write may have reached a log.
-    fn route(&mut self, tag: L::Tag, request: Result<Command>, unsure: bool, span: Span) {
+    fn route(&mut self, tag: L::Tag, request: Result<Request>, unsure: bool, span: Span) {
         let edge = self.edge.clone();
         let mut going: BoxFuture<'static, (L::Item, usize)> = Box::pin(async move {
             let outcome = match request {

@@ -1,4 +1,4 @@
-//! The `Kv` and `Tasks` streams for a client in the peer's own process.
+//! The `Exchange` streams for a client in the peer's own process.
 //!
 //! Messages pass through channels instead of HTTP/2 and are never serialized. The same code serves them as a
 //! network stream, so limits, ordering, timeouts and shutdown are the same.
@@ -7,13 +7,14 @@ use super::access::Requester;
 use super::exchange::{self, Lane};
 use super::kv::KvLane;
 use super::tasks::TaskLane;
+use super::transactions::TransactionLane;
 use super::{Edge, wire};
 use futures::StreamExt;
 use grid_proto::keystead::v1;
 use keystead_base::clock;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, Reply, ReplyBody};
+use keystead_base::types::{Reply, ReplyBody, Request};
 use keystead_node::GridService;
 use keystead_wire::{LocalPeer, Replies};
 use std::sync::{Arc, Weak};
@@ -23,7 +24,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// The most streams that may be open. The one client has two, plus any that it has abandoned and that are closing.
+/// The most streams that may be open. The one client has three, plus any that it has abandoned and that are closing.
 const MAX_STREAMS: u32 = 64;
 /// An upper bound on the bytes of a get's reply besides the value.
 const REPLY_OVERHEAD: usize = 256;
@@ -89,8 +90,15 @@ impl LocalPeer for InProcess {
         self.open::<TaskLane>(batches).map(StreamExt::boxed)
     }
 
-    fn get_now(&self, request: &Command) -> Option<Reply> {
-        let (_, checked) = wire::kv_command_from_wire(wire::kv_command_to_wire(request.clone()), &self.limits).ok()?;
+    fn transactions(
+        &self,
+        batches: mpsc::UnboundedReceiver<v1::TransactionBatch>,
+    ) -> Result<Replies<v1::TransactionBatchReply>> {
+        self.open::<TransactionLane>(batches).map(StreamExt::boxed)
+    }
+
+    fn get_now(&self, request: &Request) -> Option<Reply> {
+        let (_, checked) = wire::kv_request_from_wire(wire::kv_request_to_wire(request.clone()), &self.limits).ok()?;
         let reply = self.service()?.get_now(&checked)?;
         let ReplyBody::Entry(entry) = &reply.body else { return None };
         let bytes = entry.as_ref().map_or(0, |entry| entry.value.data.len());

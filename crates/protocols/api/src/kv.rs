@@ -2,11 +2,11 @@
 
 use super::Edge;
 use super::exchange::{self, Lane, Replies};
-use super::wire::{self, KvEncoder};
+use super::wire::{self, Kind};
 use grid_proto::keystead::v1;
 use keystead_base::config::Limits;
-use keystead_base::error::{Error, Result};
-use keystead_base::types::{Command, Reply};
+use keystead_base::error::Result;
+use keystead_base::types::{Reply, Request};
 use prost::Message;
 use tonic::{Response, Status, Streaming};
 use v1::kv_request::Op;
@@ -16,19 +16,20 @@ pub(super) struct KvLane;
 impl Lane for KvLane {
     type In = v1::KvBatch;
     type Out = v1::KvBatchReply;
-    type Tag = (u64, KvEncoder);
+    type Tag = (u64, Kind);
     type Item = v1::KvReply;
 
-    fn split(message: v1::KvBatch, limits: &Limits) -> Vec<((u64, KvEncoder), Result<Command>)> {
-        let one = |request: v1::KvRequest| match wire::kv_command_from_wire(request.op, limits) {
-            Ok((encoder, checked)) => ((request.id, encoder), Ok(checked)),
-            Err(error) => ((request.id, no_reply as KvEncoder), Err(error)),
+    fn split(message: v1::KvBatch, limits: &Limits) -> Vec<((u64, Kind), Result<Request>)> {
+        let one = |request: v1::KvRequest| match wire::kv_request_from_wire(request.op, limits) {
+            Ok((kind, checked)) => ((request.id, kind), Ok(checked)),
+            // The reply of an error is the same for every kind.
+            Err(error) => ((request.id, Kind::Get), Err(error)),
         };
         message.requests.into_iter().map(one).collect()
     }
 
-    fn item((id, encoder): &(u64, KvEncoder), outcome: Result<Reply>) -> v1::KvReply {
-        v1::KvReply { id: *id, result: Some(wire::kv_outcome_to_wire(*encoder, outcome)) }
+    fn item((id, kind): &(u64, Kind), outcome: Result<Reply>) -> v1::KvReply {
+        v1::KvReply { id: *id, result: Some(wire::kv_reply_to_wire(*kind, outcome)) }
     }
 
     fn size(item: &v1::KvReply) -> usize {
@@ -40,14 +41,9 @@ impl Lane for KvLane {
     }
 }
 
-/// The encoder of a request that was refused before it ran.
-fn no_reply(_: Reply) -> Result<v1::kv_reply::Result> {
-    Err(Error::internal("an invalid request got a reply"))
-}
-
 impl Edge {
     async fn unary<T: Message>(&self, op: Op, reply: fn(Reply) -> Result<T>) -> Result<Response<T>, Status> {
-        let outcome = match wire::kv_command_from_wire(Some(op), &self.limits) {
+        let outcome = match wire::kv_request_from_wire(Some(op), &self.limits) {
             Ok((_, request)) => self.execute(request).await,
             Err(error) => Err(error),
         };

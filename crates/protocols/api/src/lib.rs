@@ -42,7 +42,7 @@ pub use in_process::InProcess;
 use keystead_base::clock::{self, Instant};
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, GroupId, Operation, Reply};
+use keystead_base::types::{GroupId, Op, Reply, Request};
 use keystead_node::access::{Resource, Role};
 use keystead_node::{GridService, StreamReply};
 use keystead_runtime::PipelineService;
@@ -82,15 +82,13 @@ struct Edge {
 }
 
 /// The roles that an operation needs. A task may touch any map, except that Redis commands stay in theirs.
-fn needs(op: &Operation) -> impl Iterator<Item = (Role, Resource<'_>)> {
+fn needs(op: &Op) -> impl Iterator<Item = (Role, Resource<'_>)> {
     let role = |writes: bool| if writes { Role::Write } else { Role::Read };
     let items = match op {
-        Operation::Transaction(transaction) if transaction.task.is_none() => &transaction.items[..],
+        Op::Transaction(transaction) if transaction.task.is_none() => &transaction.items[..],
         _ => &[],
     };
-    let whole = items.is_empty().then(|| {
-        (role(!op.is_read() || matches!(op, Operation::Redis(_))), op.map().map_or(Resource::Grid, Resource::Map))
-    });
+    let whole = items.is_empty().then(|| (role(!op.is_read()), op.map().map_or(Resource::Grid, Resource::Map)));
     whole.into_iter().chain(items.iter().map(move |item| (role(item.action.writes()), Resource::Map(&item.map))))
 }
 
@@ -102,7 +100,7 @@ impl Edge {
     }
 
     /// Executes a request that came from a client.
-    async fn execute(&self, mut request: Command) -> Result<Reply> {
+    async fn execute(&self, mut request: Request) -> Result<Reply> {
         let lacking =
             Vec::from_iter(needs(&request.op).filter(|(role, resource)| !self.requester.allows(*role, *resource)));
         if !lacking.is_empty() {
@@ -117,7 +115,7 @@ impl Edge {
         }
         let is_read = request.op.is_read();
         let deadline = Duration::from_millis(request.deadline_ms.into()) + DEADLINE_GRACE;
-        match clock::timeout(deadline, self.service.execute_command(request, 0)).await {
+        match clock::timeout(deadline, self.service.execute(request, 0)).await {
             Ok(outcome) => outcome,
             Err(clock::Elapsed) if is_read => Err(Error::new(Code::DeadlineExceeded, "no answer within the deadline")),
             Err(clock::Elapsed) => Err(Error::new(Code::OutcomeUnknown, "no answer within the deadline")),
@@ -128,10 +126,10 @@ impl Edge {
     ///
     /// # Errors
     /// Returns the request if it cannot take the fast path.
-    fn submit_here(&self, request: Command, reply: StreamReply) -> std::result::Result<GroupId, Box<Command>> {
+    fn submit_here(&self, request: Request, reply: StreamReply) -> std::result::Result<GroupId, Box<Request>> {
         let is_allowed = needs(&request.op).all(|(role, resource)| self.requester.allows(role, resource));
         let refused = match is_allowed {
-            true => match self.service.submit_command(request, reply) {
+            true => match self.service.submit_here(request, reply) {
                 Ok(group) => return Ok(group),
                 Err(refused) => refused,
             },

@@ -8,7 +8,7 @@ use grid_proto::keystead::v1;
 use keystead_base::clock;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, JobId, JobInfo, Reply};
+use keystead_base::types::{JobId, JobInfo, Reply, Request};
 use keystead_node::access::{Resource, Role};
 use prost::Message;
 use tokio::sync::mpsc;
@@ -23,8 +23,8 @@ impl Lane for TaskLane {
     type Tag = u64;
     type Item = v1::TaskReply;
 
-    fn split(message: v1::TaskBatch, limits: &Limits) -> Vec<(u64, Result<Command>)> {
-        let one = |request: v1::TaskRequest| (request.id, wire::task_command_from_wire(request.submit, limits));
+    fn split(message: v1::TaskBatch, limits: &Limits) -> Vec<(u64, Result<Request>)> {
+        let one = |request: v1::TaskRequest| (request.id, wire::task_request_from_wire(request.submit, limits));
         message.requests.into_iter().map(one).collect()
     }
 
@@ -85,7 +85,7 @@ impl v1::tasks_server::Tasks for Edge {
 
     async fn submit(&self, request: tonic::Request<v1::SubmitRequest>) -> Call<v1::SubmitReply> {
         let edge = self.serving(&request)?;
-        let outcome = match wire::task_command_from_wire(Some(request.into_inner()), &self.limits) {
+        let outcome = match wire::task_request_from_wire(Some(request.into_inner()), &self.limits) {
             Ok(request) => edge.execute(request).await,
             Err(error) => Err(error),
         };

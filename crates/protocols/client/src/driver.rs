@@ -12,7 +12,7 @@ use super::peers::{CALL_TIMEOUT, Peers};
 use super::security::is_refusal;
 use keystead_base::clock::{self, Instant, JoinHandle};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, HybridTime, Operation, Reply};
+use keystead_base::types::{HybridTime, Op, Reply, Request};
 use keystead_wire::report::PlacementTable;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, RwLock};
@@ -305,7 +305,7 @@ impl Driver {
         }
     }
 
-    fn send(&mut self, key: LaneKey, epoch: u64, wire_id: u64, request: Command) {
+    fn send(&mut self, key: LaneKey, epoch: u64, wire_id: u64, request: Request) {
         let lane = self.lanes.entry(key).or_insert_with_key(|key| {
             let (outgoing, task) = lane::open(self.peers.clone(), key.clone(), epoch, self.inputs.clone());
             Lane { epoch, outgoing, waiting: Vec::new(), bytes: 0, task: clock::spawn(task) }
@@ -348,7 +348,7 @@ async fn until(wakeup: Option<Instant>) {
 }
 
 /// The approximate encoded size of an operation.
-pub(super) fn size_of_op(op: &Operation) -> usize {
+pub(super) fn size_of_op(op: &Op) -> usize {
     // Map name, stamp, options.
     op.footprint().size() + 64
 }

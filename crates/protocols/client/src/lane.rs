@@ -6,7 +6,7 @@ use super::peers::{Peers, error_of, is_rejected};
 use futures::{Stream, TryStreamExt};
 use grid_proto::keystead::v1;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, Reply};
+use keystead_base::types::{Reply, Request};
 use keystead_wire as wire;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -15,12 +15,13 @@ use tonic::Status;
 
 /// Requests for a stream, with the ids that their replies will carry. Their channels can be unbounded because the
 /// client limits its requests in flight.
-pub(super) type Requests = Vec<(u64, Command)>;
+pub(super) type Requests = Vec<(u64, Request)>;
 
 /// The driver's sending end of a lane.
 pub(super) enum Outgoing {
     Kv(mpsc::UnboundedSender<v1::KvBatch>),
     Tasks(mpsc::UnboundedSender<v1::TaskBatch>),
+    Transactions(mpsc::UnboundedSender<v1::TransactionBatch>),
 }
 
 impl Outgoing {
@@ -28,12 +29,16 @@ impl Outgoing {
     pub(super) fn send(&self, requests: Requests) {
         match self {
             Outgoing::Kv(sender) => {
-                let one = |(id, request)| v1::KvRequest { id, op: wire::kv_command_to_wire(request) };
+                let one = |(id, request)| v1::KvRequest { id, op: wire::kv_request_to_wire(request) };
                 drop(sender.send(v1::KvBatch { requests: requests.into_iter().map(one).collect() }));
             }
             Outgoing::Tasks(sender) => {
-                let one = |(id, request)| v1::TaskRequest { id, submit: wire::task_command_to_wire(request) };
+                let one = |(id, request)| v1::TaskRequest { id, submit: wire::task_request_to_wire(request) };
                 drop(sender.send(v1::TaskBatch { requests: requests.into_iter().map(one).collect() }));
+            }
+            Outgoing::Transactions(sender) => {
+                let one = |(id, request)| v1::TransactionRequest { id, commit: wire::commit_to_wire(request) };
+                drop(sender.send(v1::TransactionBatch { requests: requests.into_iter().map(one).collect() }));
             }
         }
     }
@@ -55,6 +60,10 @@ pub(super) fn open(
             let (sender, receiver) = mpsc::unbounded_channel();
             (Outgoing::Tasks(sender), Batches::Tasks(receiver))
         }
+        LaneKind::Transactions => {
+            let (sender, receiver) = mpsc::unbounded_channel();
+            (Outgoing::Transactions(sender), Batches::Transactions(receiver))
+        }
     };
     let task = async move {
         let mut connected = false;
@@ -70,6 +79,7 @@ pub(super) fn open(
 enum Batches {
     Kv(mpsc::UnboundedReceiver<v1::KvBatch>),
     Tasks(mpsc::UnboundedReceiver<v1::TaskBatch>),
+    Transactions(mpsc::UnboundedReceiver<v1::TransactionBatch>),
 }
 
 async fn run(
@@ -92,6 +102,11 @@ async fn run(
                 *connected = true;
                 receive(stream, lane, epoch, inputs, task_replies).await
             }
+            Batches::Transactions(receiver) => {
+                let stream = local.transactions(receiver)?;
+                *connected = true;
+                receive(stream, lane, epoch, inputs, transaction_replies).await
+            }
         };
     }
     peers.channel(&lane.0).await?;
@@ -109,6 +124,12 @@ async fn run(
             let stream = opened.map_err(|status| error_of(&status))?.into_inner();
             receive(stream, lane, epoch, inputs, task_replies).await
         }
+        Batches::Transactions(receiver) => {
+            let opened = peers.transactions(&lane.0).await?.exchange(UnboundedReceiverStream::new(receiver)).await;
+            *connected = !opened.as_ref().is_err_and(is_rejected);
+            let stream = opened.map_err(|status| error_of(&status))?.into_inner();
+            receive(stream, lane, epoch, inputs, transaction_replies).await
+        }
     }
 }
 
@@ -118,6 +139,10 @@ fn kv_replies(batch: v1::KvBatchReply) -> Vec<(u64, Result<Reply>)> {
 
 fn task_replies(batch: v1::TaskBatchReply) -> Vec<(u64, Result<Reply>)> {
     batch.replies.into_iter().map(|reply| (reply.id, wire::task_reply_from_wire(reply.result))).collect()
+}
+
+fn transaction_replies(batch: v1::TransactionBatchReply) -> Vec<(u64, Result<Reply>)> {
+    batch.replies.into_iter().map(|reply| (reply.id, wire::transaction_reply_from_wire(reply.result))).collect()
 }
 
 async fn receive<M>(

@@ -68,7 +68,7 @@ use futures::future::Either;
 use keystead_base::clock::{self, Instant, Random, SystemRandom};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{AckLevel, Command, Op, Operation, ReadLevel, Reply, Slot, Target, affinity_of, slot_of};
+use keystead_base::types::{AckLevel, Op, ReadLevel, Reply, Request, Slot, Target, affinity_of, slot_of};
 use keystead_net::{Network, TcpNetwork};
 use keystead_wire::LocalPeer;
 use keystead_wire::Stamper;
@@ -244,23 +244,18 @@ impl Client {
     /// The grid's error; `DeadlineExceeded` when the deadline passed and nothing was written; `OutcomeUnknown` when a
     /// write was sent but no reply arrived.
     pub async fn execute(&self, op: Op, options: CallOptions) -> Result<Reply> {
-        self.execute_operation(op.into(), options).await
+        self.execute_operation(op, options).await
     }
 
-    /// As [`Client::execute`], for any operation.
-    fn execute_operation(&self, op: Operation, options: CallOptions) -> impl Future<Output = Result<Reply>> + use<> {
+    /// As [`Client::execute`], but submits the call at once.
+    fn execute_operation(&self, op: Op, options: CallOptions) -> impl Future<Output = Result<Reply>> + use<> {
         let read = if options.read == ReadLevel::default() { self.shared.config.read } else { options.read };
         self.execute_at(op, options, read)
     }
 
     /// The same at this read level, whatever the options and the configuration say.
     /// Submits a call at once. The future holds none of it, which keeps the callers' futures small.
-    fn execute_at(
-        &self,
-        op: Operation,
-        options: CallOptions,
-        read: ReadLevel,
-    ) -> impl Future<Output = Result<Reply>> + use<> {
+    fn execute_at(&self, op: Op, options: CallOptions, read: ReadLevel) -> impl Future<Output = Result<Reply>> + use<> {
         let submitted = self.hand_over(op, options, read);
         async move {
             match submitted? {
@@ -277,7 +272,7 @@ impl Client {
     /// The reply of a local get, or the channel on which the driver answers.
     fn hand_over(
         &self,
-        op: Operation,
+        op: Op,
         options: CallOptions,
         read: ReadLevel,
     ) -> Result<Either<Reply, oneshot::Receiver<Result<Reply>>>> {
@@ -289,7 +284,7 @@ impl Client {
             return Err(Error::new(Code::TooLarge, what));
         }
         let (slot, others) = slots;
-        let request = Command {
+        let request = Request {
             affinity: options.affinity,
             op,
             read,
@@ -310,7 +305,7 @@ impl Client {
 }
 
 /// The first slot that an operation touches, and the others, ascending.
-fn slots_of(op: &Operation, options: &CallOptions) -> Result<(Slot, Vec<Slot>)> {
+fn slots_of(op: &Op, options: &CallOptions) -> Result<(Slot, Vec<Slot>)> {
     let missing = || Error::new(Code::InvalidRequest, "the request names no key");
     let slot = |key: &bytes::Bytes| slot_of(affinity_of(key));
     let keys = op.footprint().keys;

@@ -5,7 +5,7 @@
 //! client has no unanswered write in the key's slot.
 
 use super::core::Call;
-use keystead_base::types::{Op, Operation, Reply, Slot, Target};
+use keystead_base::types::{Op, Reply, Slot, Target};
 use keystead_wire::LocalPeer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,9 +45,8 @@ impl Local {
     /// Answers a call if it is a get that needs no waiting.
     pub(super) fn get_now(&self, call: &Call) -> Option<Reply> {
         let is_idle = |counter: usize| self.writes[counter].load(Ordering::Acquire) == 0;
-        let eligible = matches!(call.request.op, Operation::Basic(Op::Get { .. }))
-            && is_idle(counter_of(call.slot))
-            && is_idle(MANY_SLOTS);
+        let eligible =
+            matches!(call.request.op, Op::Get { .. }) && is_idle(counter_of(call.slot)) && is_idle(MANY_SLOTS);
         if eligible { self.peer.get_now(&call.request) } else { None }
     }
 

@@ -31,7 +31,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn write_with(&self, op: Op, codec: Option<ValueCodec>, options: CallOptions) -> Result<Reply> {
         let deadline = Instant::now() + self.shared.config.deadline;
-        let mut outcome = self.execute_operation(op.clone().into(), options.clone()).await;
+        let mut outcome = self.execute_operation(op.clone(), options.clone()).await;
         let Some(codec) = codec.filter(|_| self.shared.config.create_maps) else { return outcome };
         while outcome.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) && Instant::now() < deadline {
             let Some(map) = op.map() else { break };
@@ -135,7 +135,7 @@ impl Client {
     /// As [`Client::execute`].
     pub async fn get(&self, map: &str, key: impl AsRef<[u8]>) -> Result<Option<StoredValue>> {
         let op = Op::Get { map: map.to_owned(), key: copied(key) };
-        let reply = self.execute_operation(op.into(), CallOptions::default()).await?;
+        let reply = self.execute_operation(op, CallOptions::default()).await?;
         match reply.body {
             ReplyBody::Entry(entry) => Ok(entry),
             _ => Err(unexpected(&reply)),

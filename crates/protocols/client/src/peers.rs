@@ -22,6 +22,7 @@ use tonic::transport::Channel;
 use v1::apps_client::AppsClient;
 use v1::cluster_client::ClusterClient;
 use v1::partitioning_client::PartitioningClient;
+use v1::transactions_client::TransactionsClient;
 
 /// The maximum duration of one `Cluster` call to a peer.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -170,6 +171,11 @@ impl Peers {
 
     pub(super) async fn tasks(&self, peer: &Peer) -> Result<v1::tasks_client::TasksClient<GridChannel>> {
         let client = v1::tasks_client::TasksClient::new(self.line(peer).await?);
+        Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
+    }
+
+    pub(super) async fn transactions(&self, peer: &Peer) -> Result<TransactionsClient<GridChannel>> {
+        let client = TransactionsClient::new(self.line(peer).await?);
         Ok(client.max_decoding_message_size(self.max_message_bytes).max_encoding_message_size(usize::MAX))
     }
 

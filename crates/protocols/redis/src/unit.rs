@@ -11,10 +11,6 @@ use bytes::{Buf, Bytes};
 
 /// The first byte of a batch and of its reply.
 pub const VERSION: u8 = 1;
-/// The first byte of a batch for another database than 0, whose number is the second byte. It belongs to the grid's
-/// format version 3.
-#[doc(hidden)]
-pub const VERSION_WITH_DATABASE: u8 = 2;
 
 /// What a unit runs.
 #[derive(Clone, Debug, PartialEq, Eq)]

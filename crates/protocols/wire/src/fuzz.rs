@@ -85,13 +85,14 @@ fn operations() -> Vec<v1::kv_request::Op> {
             token: token.clone(),
         }),
         Op::Size(v1::SizeRequest { options: None, map: map() }),
+        Op::Redis(v1::RedisRequest { options: options(), key: key(), commands: "commands".into() }),
         Op::Clear(v1::ClearRequest { options: None, map: map(), limit: 0, token }),
     ]
 }
 
 fn refused(error: &Error) -> String {
     let known = [Code::InvalidRequest, Code::InvalidName, Code::TooLarge, Code::WrongCodec, Code::TaskCodec];
-    let known = known.contains(&error.code) || error.code == Code::InvalidToken;
+    let known = known.contains(&error.code) || matches!(error.code, Code::InvalidToken | Code::ProtocolMismatch);
     assert!(known, "{error}");
     // Every rejection must survive a round trip through a status.
     let heard = error_from_status(&status(error));
@@ -176,6 +177,42 @@ fn task_request() {
         }
         said
     });
+}
+
+#[test]
+fn transaction_request() {
+    use v1::transaction_item::Action;
+    let item = |action, ttl_ms| v1::TransactionItem {
+        map: "m".into(),
+        key: "k".into(),
+        affinity: Some("a".into()),
+        condition: Some(v1::Condition { is: Some(v1::condition::Is::Revision(9)) }),
+        action,
+        ttl_ms,
+    };
+    let items = vec![item(Some(Action::Put(value())), Some(5)), item(Some(Action::Increment(1)), None)];
+    let task = v1::TransactionTask { name: "task".into(), key: "k".into(), payload: payload() };
+    let seeds = [
+        v1::CommitRequest { options: options(), items, task: None },
+        v1::CommitRequest { options: None, items: vec![item(None, None)], task: Some(task) },
+    ];
+    Fuzz::new("transaction_request", seeds.map(|seed| seed.encode_to_vec())).protobuf().bytes_per_byte(1024).run(
+        |input| {
+            let commit = match v1::CommitRequest::decode(input) {
+                Ok(commit) => commit,
+                Err(error) => return error.to_string(),
+            };
+            let limits = limits();
+            match commit_from_wire(Some(commit), &limits) {
+                Ok(request) => {
+                    check_request(&request, &limits);
+                    assert_eq!(commit_from_wire(commit_to_wire(request.clone()), &limits).as_ref(), Ok(&request));
+                    format!("a transaction, {}", request.op.is_read())
+                }
+                Err(error) => refused(&error),
+            }
+        },
+    );
 }
 
 #[test]

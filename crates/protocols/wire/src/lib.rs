@@ -9,7 +9,6 @@
 
 mod admin;
 mod cluster;
-mod compat;
 mod compute;
 mod errors;
 #[cfg(test)]
@@ -45,9 +44,6 @@ pub use cluster::{
     member_from_wire, member_to_wire, node_id, partition_from_wire, partition_to_wire, placement_from_wire,
     placement_to_wire,
 };
-pub use compat::{
-    kv_reply_to_wire, kv_request_from_wire, kv_request_to_wire, task_request_from_wire, task_request_to_wire,
-};
 pub use compute::{
     broadcast_from_wire, broadcast_to_wire, partition_answer_from_wire, partition_answer_to_wire,
     scatter_event_from_wire, scatter_event_to_wire, scatter_from_wire, scatter_to_wire,
@@ -67,15 +63,17 @@ pub use replies::put_many_reply;
 pub use replies::put_reply;
 pub use replies::submit_reply;
 pub use replies::touch_reply;
-pub use replies::{Kind, KvEncoder, kv_outcome_to_wire, kv_reply_from_wire, task_reply_from_wire, task_reply_to_wire};
-pub use requests::{kv_command_from_wire, kv_command_to_wire, task_command_from_wire, task_command_to_wire};
+pub use replies::{Kind, kv_reply_from_wire, kv_reply_to_wire, task_reply_from_wire, task_reply_to_wire};
+pub use requests::{kv_request_from_wire, kv_request_to_wire, task_request_from_wire, task_request_to_wire};
 pub use scans::clear_reply;
 pub use scans::scan_reply;
 pub use scans::size_reply;
 pub use scans::transact_reply;
 pub use sql::{sql_row_count, sql_warnings, subscribe_statement};
 pub use stamper::{Stamped, Stamper};
-pub use transactions::{commit_from_wire, commit_reply};
+pub use transactions::{
+    commit_from_wire, commit_reply, commit_to_wire, transaction_reply_from_wire, transaction_reply_to_wire,
+};
 pub use values::{
     ack_level_name, check_key, check_name, key_codec_from_wire, key_codec_to_wire, value_codec_from_wire,
     value_codec_to_wire,

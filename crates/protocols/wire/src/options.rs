@@ -6,7 +6,7 @@ use grid_proto::keystead::v1;
 use keystead_base::config::Limits;
 use keystead_base::error::Result;
 use keystead_base::types::{
-    AckLevel, Command, HybridTime, MAX_ABANDONED_RANGES, NodeId, NumberRange, ReadLevel, Served, SessionId,
+    AckLevel, HybridTime, MAX_ABANDONED_RANGES, NodeId, NumberRange, ReadLevel, Request, Served, SessionId,
     SessionStamp,
 };
 
@@ -70,7 +70,7 @@ fn stamp_from_wire(stamp: v1::SessionStamp) -> Result<SessionStamp> {
     })
 }
 
-pub fn to_wire(request: &Command) -> Option<v1::RequestOptions> {
+pub fn to_wire(request: &Request) -> Option<v1::RequestOptions> {
     let options = plain(request.read, request.ack, request.stamp.as_ref(), request.deadline_ms)?;
     Some(v1::RequestOptions { affinity: request.affinity.clone(), ..options })
 }

@@ -34,6 +34,8 @@ pub enum Kind {
     Size,
     /// Deletes all entries.
     Clear,
+    /// Runs Redis commands.
+    Redis,
 }
 
 pub(super) fn unexpected(body: &ReplyBody) -> Error {
@@ -141,30 +143,30 @@ pub fn submit_reply(reply: Reply) -> Result<v1::SubmitReply> {
     }
 }
 
-/// Converts the reply to one kind of `Kv` request.
-pub type KvEncoder = fn(Reply) -> Result<WireResult>;
-
-impl Kind {
-    pub(super) fn encoder(self) -> KvEncoder {
-        match self {
-            Kind::Get => |reply| get_reply(reply).map(WireResult::Get),
-            Kind::Put => |reply| put_reply(reply).map(WireResult::Put),
-            Kind::Touch => |reply| touch_reply(reply).map(WireResult::Touch),
-            Kind::Delete => |reply| delete_reply(reply).map(WireResult::Delete),
-            Kind::Increment => |reply| increment_reply(reply).map(WireResult::Increment),
-            Kind::GetMany => |reply| get_many_reply(reply).map(WireResult::GetMany),
-            Kind::PutMany => |reply| put_many_reply(reply).map(WireResult::PutMany),
-            Kind::Transact => |reply| scans::transact_reply(reply).map(WireResult::Transact),
-            Kind::Scan => |reply| scans::scan_reply(reply).map(WireResult::Scan),
-            Kind::Size => |reply| scans::size_reply(reply).map(WireResult::Size),
-            Kind::Clear => |reply| scans::clear_reply(reply).map(WireResult::Clear),
-        }
+fn redis_reply(reply: Reply) -> Result<v1::RedisReply> {
+    match reply.body {
+        ReplyBody::Redis(answers) => Ok(v1::RedisReply { served: served_to_wire(&reply.served, true), answers }),
+        _ => Err(reused_number()),
     }
 }
 
 /// Converts the outcome of a `Kv` request to a stream reply.
-pub fn kv_outcome_to_wire(encoder: KvEncoder, outcome: Result<Reply>) -> WireResult {
-    outcome.and_then(encoder).unwrap_or_else(|error| WireResult::Error(error_to_wire(&error)))
+pub fn kv_reply_to_wire(kind: Kind, outcome: Result<Reply>) -> WireResult {
+    let result = outcome.and_then(|reply| match kind {
+        Kind::Get => get_reply(reply).map(WireResult::Get),
+        Kind::Put => put_reply(reply).map(WireResult::Put),
+        Kind::Touch => touch_reply(reply).map(WireResult::Touch),
+        Kind::Delete => delete_reply(reply).map(WireResult::Delete),
+        Kind::Increment => increment_reply(reply).map(WireResult::Increment),
+        Kind::GetMany => get_many_reply(reply).map(WireResult::GetMany),
+        Kind::PutMany => put_many_reply(reply).map(WireResult::PutMany),
+        Kind::Transact => scans::transact_reply(reply).map(WireResult::Transact),
+        Kind::Scan => scans::scan_reply(reply).map(WireResult::Scan),
+        Kind::Size => scans::size_reply(reply).map(WireResult::Size),
+        Kind::Clear => scans::clear_reply(reply).map(WireResult::Clear),
+        Kind::Redis => redis_reply(reply).map(WireResult::Redis),
+    });
+    result.unwrap_or_else(|error| WireResult::Error(error_to_wire(&error)))
 }
 
 /// Converts the outcome of a task to a stream reply.
@@ -173,11 +175,11 @@ pub fn task_reply_to_wire(outcome: Result<Reply>) -> WireTaskResult {
     result.unwrap_or_else(|error| WireTaskResult::Error(error_to_wire(&error)))
 }
 
-fn reply(served: Option<v1::Served>, body: ReplyBody) -> Result<Reply> {
+pub(super) fn reply(served: Option<v1::Served>, body: ReplyBody) -> Result<Reply> {
     Ok(Reply { body, served: served_from_wire(served)? })
 }
 
-fn maybe_stored(entry: Option<v1::StoredValue>) -> Result<Option<StoredValue>> {
+pub(super) fn maybe_stored(entry: Option<v1::StoredValue>) -> Result<Option<StoredValue>> {
     entry.map(stored_from_wire).transpose()
 }
 
@@ -214,6 +216,7 @@ pub fn kv_reply_from_wire(result: Option<WireResult>) -> Result<Reply> {
             reply(many.served, ReplyBody::Entries(entries?))
         }
         WireResult::PutMany(many) => reply(many.served, ReplyBody::Written { revision: many.revision, previous: None }),
+        WireResult::Redis(redis) => reply(redis.served, ReplyBody::Redis(redis.answers)),
         other => scans::reply_from_wire(other).unwrap_or_else(|| Err(bad("a reply of an unknown kind"))),
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead_base::config::Limits;
 use keystead_base::error::Result;
-use keystead_base::types::{Command, Condition, Cursor, Op, Reply, ReplyBody, SLOTS, Slot, StoredValue, Value};
+use keystead_base::types::{Condition, Cursor, Op, Reply, ReplyBody, Request, SLOTS, Slot, StoredValue, Value};
 use v1::kv_reply::Result as WireResult;
 use v1::kv_request::Op as WireOp;
 
@@ -30,7 +30,7 @@ fn token(cursor: Option<Cursor>) -> Bytes {
     cursor.map(|cursor| cursor.to_token()).unwrap_or_default()
 }
 
-pub(super) fn transact_from_wire(transact: v1::TransactRequest, limits: &Limits) -> Result<Command> {
+pub(super) fn transact_from_wire(transact: v1::TransactRequest, limits: &Limits) -> Result<Request> {
     check_name("map", &transact.map)?;
     check_count(transact.checks.len() + transact.changes.len(), limits)?;
     let (mut bytes, mut checks) = (0, Vec::with_capacity(transact.checks.len()));
@@ -68,7 +68,7 @@ pub(super) fn transact_from_wire(transact: v1::TransactRequest, limits: &Limits)
     Ok(request(options::from_wire(transact.options, limits)?, Op::Transact { map: transact.map, checks, writes }))
 }
 
-pub(super) fn scan_from_wire(scan: v1::ScanRequest, limits: &Limits) -> Result<Command> {
+pub(super) fn scan_from_wire(scan: v1::ScanRequest, limits: &Limits) -> Result<Request> {
     check_name("map", &scan.map)?;
     check_size("prefix", scan.prefix.len(), limits.max_key_bytes)?;
     let op = Op::Scan {
@@ -82,12 +82,12 @@ pub(super) fn scan_from_wire(scan: v1::ScanRequest, limits: &Limits) -> Result<C
     Ok(request(options::from_wire(scan.options, limits)?, op))
 }
 
-pub(super) fn size_from_wire(size: v1::SizeRequest, limits: &Limits) -> Result<Command> {
+pub(super) fn size_from_wire(size: v1::SizeRequest, limits: &Limits) -> Result<Request> {
     check_name("map", &size.map)?;
     Ok(request(options::from_wire(size.options, limits)?, Op::Size { map: size.map, slot: None }))
 }
 
-pub(super) fn clear_from_wire(clear: v1::ClearRequest, limits: &Limits) -> Result<Command> {
+pub(super) fn clear_from_wire(clear: v1::ClearRequest, limits: &Limits) -> Result<Request> {
     check_name("map", &clear.map)?;
     let from = cursor_from_wire(&clear.token)?;
     let op = Op::Clear { map: clear.map, from, until: LAST, limit: page_limit(clear.limit, limits) };

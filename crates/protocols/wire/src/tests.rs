@@ -6,6 +6,8 @@ use grid_proto::keystead::v1;
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error};
 use keystead_base::types::MAX_TTL_MS;
+use keystead_base::types::redis::RedisBatch;
+use keystead_base::types::transaction::{Action, Item, Outcome, Task, Transaction};
 use keystead_base::types::{
     AckLevel, Condition, Cursor, HybridTime, MapId, NodeId, Op, ReadLevel, Reply, ReplyBody, Request, SLOTS, Served,
     SessionId, SessionStamp, Slot, StoredValue, TaskPayload, Value, ValueCodec,
@@ -46,6 +48,26 @@ fn checks() -> impl Strategy<Value = Vec<(Bytes, Condition)>> {
 
 fn changes() -> impl Strategy<Value = Vec<(Bytes, Option<Value>)>> {
     proptest::collection::vec((key(), proptest::option::of(value())), 0..4)
+}
+
+fn transaction() -> impl Strategy<Value = Transaction> {
+    let action = prop_oneof![
+        Just(Action::Check),
+        Just(Action::Get),
+        Just(Action::Delete),
+        any::<i64>().prop_map(Action::Increment),
+        (value(), proptest::option::of(0..=MAX_TTL_MS)).prop_map(|(value, ttl_ms)| Action::Put(value, ttl_ms)),
+    ];
+    let condition = prop_oneof![Just(Condition::Always), value().prop_map(Condition::Value)];
+    let item = (key(), proptest::option::of(key()), condition, action)
+        .prop_map(|(key, affinity, condition, action)| Item { map: "m".into(), key, affinity, condition, action });
+    let task = (key(), key()).prop_map(|(key, data)| Task {
+        name: "t".into(),
+        key,
+        payload: TaskPayload { codec: ValueCodec::Json, data },
+    });
+    (proptest::collection::vec(item, 1..4), proptest::option::of(task))
+        .prop_map(|(items, task)| Transaction { items, task })
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -97,6 +119,8 @@ fn op() -> impl Strategy<Value = Op> {
         }),
         (map(), key(), any::<i64>()).prop_map(|(map, key, delta)| Op::Increment { map, key, delta }),
         (map(), key(), payload, any::<u64>()).prop_map(|(name, key, payload, id)| Op::Task { name, key, payload, id }),
+        (key(), key()).prop_map(|(key, units)| Op::Redis(RedisBatch::for_key(key, units))),
+        transaction().prop_map(Op::Transaction),
     ]
 }
 
@@ -123,6 +147,7 @@ proptest! {
         let limits = Limits::default();
         let back = match kv_request_to_wire(request.clone()) {
             Some(op) => kv_request_from_wire(Some(op), &limits).map(|(_, request)| request),
+            None if matches!(request.op, Op::Transaction(_)) => commit_from_wire(commit_to_wire(request.clone()), &limits),
             None => task_request_from_wire(task_request_to_wire(request.clone()), &limits),
         };
         prop_assert_eq!(back.expect("a good request"), request);
@@ -130,7 +155,7 @@ proptest! {
 
     #[test]
     fn replies_round_trip(value in proptest::option::of(value()), revision: u64, number: i64, next in proptest::option::of(cursor()),
-                          which in 0usize..16, expires_ms: u64) {
+                          which in 0usize..17, expires_ms: u64) {
         let entry = value.map(|value| StoredValue { revision, value, expires_ms });
         let key = Bytes::from_static(b"k");
         let (kind, body) = [
@@ -149,6 +174,7 @@ proptest! {
             (Kind::Transact, ReplyBody::CheckFailed { key: key.clone(), present: entry.clone() }),
             (Kind::Scan, ReplyBody::Page { entries: entry.map(|entry| (key, entry)).into_iter().collect(),
                                            next: next.clone() }),
+            (Kind::Redis, ReplyBody::Redis("answers".into())),
             (Kind::Size, ReplyBody::Size { entries: revision, bytes: 7 }),
             (Kind::Clear, ReplyBody::Cleared { deleted: revision, next }),
         ][which].clone();
@@ -166,6 +192,35 @@ fn a_task_reply_round_trips_and_names_its_level() {
     let served = Served { ack: AckLevel::Accepted, ..Served::default() };
     let reply = Reply { body: ReplyBody::Task(answer), served };
     assert_eq!(task_reply_from_wire(Some(task_reply_to_wire(Ok(reply.clone())))), Ok(reply));
+}
+
+#[test]
+fn every_outcome_of_a_transaction_round_trips() {
+    let entry = Some(StoredValue::new(3, Value::i64(1)));
+    let outcomes = [
+        Outcome::Committed(vec![None, entry.clone()]),
+        Outcome::Refused(0, None),
+        Outcome::Refused(2, entry),
+        Outcome::Answered(TaskPayload { codec: ValueCodec::Json, data: "1".into() }),
+    ];
+    for outcome in outcomes {
+        let reply = Reply { body: ReplyBody::Transaction(outcome), served: Served::default() };
+        assert_eq!(transaction_reply_from_wire(Some(transaction_reply_to_wire(Ok(reply.clone())))), Ok(reply));
+    }
+    let of_a_put = Reply { body: ReplyBody::Written { revision: 1, previous: None }, served: Served::default() };
+    assert_eq!(commit_reply(of_a_put).expect_err("another write's").code, Code::InvalidRequest);
+}
+
+#[test]
+fn no_task_name_stands_for_another_operation() {
+    let submit = |name: &str| {
+        let payload = Some(v1::Payload { codec: v1::ValueCodec::Msgpack.into(), data: b"\x92\x90\xc0"[..].into() });
+        let submit = v1::SubmitRequest { name: name.into(), key: "k".into(), payload, ..Default::default() };
+        task_request_from_wire(Some(submit), &Limits::default())
+    };
+    assert!(submit("keystead.redis").expect("a task").op.is_task());
+    let error = submit("/transaction").expect_err("refused");
+    assert_eq!((error.code, &*error.remedy), (Code::ProtocolMismatch, "upgrade the client to the peers' release"));
 }
 
 #[test]

@@ -3,11 +3,11 @@
 //! The rows of a table with a key go to many partitions, each of which remembers the rows that it took last. One
 //! further mark confirms up to where all have theirs.
 
-use crate::rows::{PARALLEL_REQUESTS, act, descriptor, divide};
+use crate::rows::{PARALLEL_REQUESTS, act, descriptor, divide, unexpected};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead_base::error::{Code, Result};
-use keystead_base::types::table::{self, Action, Numbered, Producer, Pushed};
+use keystead_base::types::table::{self, Action, Numbered, Outcome, Producer, Pushed};
 use keystead_base::types::{SLOTS, Slot, SlotRange};
 use keystead_meta::MetaView;
 use keystead_node::Node;
@@ -20,11 +20,16 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The further marks lie in so few slots that a new one has expired neighbours to delete.
 const HOME_SLOTS: u16 = 64;
 
+async fn send_rows(node: &Node, map: &str, push: Action) -> Result<[u64; 2]> {
+    let Outcome::Pushed(numbers) = act(node, map, push).await? else { return Err(unexpected()) };
+    Ok(numbers)
+}
+
 /// Returns the producer's next number before and after.
 pub(super) async fn push(node: &Node, map: &str, codec: MapCodec, batch: Batch) -> Result<[u64; 2]> {
     let Batch { producer: id, keep_ms, request, shard, first, rows, hashes } = batch;
     let producer = Producer { id: Bytes::copy_from_slice(&id.to_be_bytes()), keep_ms, request };
-    let send = |pushed| act::<[u64; 2]>(node, map, Action::Push(producer.clone(), pushed));
+    let send = |pushed| send_rows(node, map, Action::Push(producer.clone(), pushed));
     let (mut changes, requests) = divide(node, map, codec, rows)?;
     let end = first + changes.len() as u64;
     let [before, after] = if let Some(shard) = shard {

@@ -7,10 +7,8 @@ use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::table::{self, Action, TableOp};
-use keystead_base::types::{
-    Command, Condition, MapDescriptor, Op, Operation, ReplyBody, SlotRange, StoredValue, Value, msgpack,
-};
+use keystead_base::types::table::{self, Action, Outcome, TableOp};
+use keystead_base::types::{Condition, MapDescriptor, Op, ReplyBody, Request, SlotRange, StoredValue, Value};
 use keystead_index::Search;
 use keystead_meta::MetaView;
 use keystead_node::{GridService, Node};
@@ -24,7 +22,6 @@ use keystead_sql_tables::store::{
 use keystead_stream::MapCodec;
 use keystead_transactions::snapshots::look;
 use keystead_transactions::tables::{Changes, Reservation, slot_in};
-use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -39,24 +36,30 @@ pub(super) const PARALLEL_REQUESTS: usize = 32;
 /// The pause of a statement that has lost a race is random, up to this.
 const MAX_PAUSE_MICROS: u64 = 8_000;
 
-fn command(op: Operation) -> Command {
+fn command(op: Op) -> Request {
     let (read, ack, deadline_ms) = (Default::default(), Default::default(), RETRY_FOR.as_millis() as u32);
-    Command { affinity: None, op, read, ack, stamp: None, deadline_ms }
+    Request { affinity: None, op, read, ack, stamp: None, deadline_ms }
 }
 
-pub(super) async fn execute(node: &Node, op: Operation) -> Result<ReplyBody> {
-    Ok(node.execute_command(command(op), 0).await?.body)
+pub(super) async fn execute(node: &Node, op: Op) -> Result<ReplyBody> {
+    Ok(node.execute(command(op), 0).await?.body)
 }
 
 pub(super) fn unexpected() -> Error {
     Error::internal("an operation on a table has a reply of another kind")
 }
 
-pub(super) async fn act<T: DeserializeOwned>(node: &Node, map: &str, action: Action) -> Result<T> {
-    match execute(node, Operation::Table(TableOp { map: map.to_owned(), action })).await? {
-        ReplyBody::Task(reply) => msgpack::from_slice(&reply.data).map_err(|_| unexpected()),
+pub(super) async fn act(node: &Node, map: &str, action: Action) -> Result<Outcome> {
+    match execute(node, Op::Table(TableOp { map: map.to_owned(), action })).await? {
+        ReplyBody::Table(outcome) => Ok(outcome),
         _ => Err(unexpected()),
     }
+}
+
+/// Performs an action that takes numbers, and returns the first.
+async fn take_numbers(node: &Node, map: &str, action: Action) -> Result<u64> {
+    let Outcome::First(first) = act(node, map, action).await? else { return Err(unexpected()) };
+    Ok(first)
 }
 
 pub(super) fn descriptor<'a>(view: &'a MetaView, map: &str) -> Result<&'a MapDescriptor> {
@@ -115,7 +118,9 @@ pub(super) fn divide(
 async fn change_some(node: &Node, map: &str, all: &[table::Change], request: Vec<usize>) -> Result<Vec<usize>> {
     let changes: Vec<table::Change> = request.iter().map(|at| all[*at].clone()).collect();
     let slot = slot_in(descriptor(&node.directory.view(), map)?, &changes[0].key);
-    let failed: Vec<u64> = act(node, map, Action::Change(slot, changes)).await?;
+    let Outcome::Changed(failed) = act(node, map, Action::Change(slot, changes)).await? else {
+        return Err(unexpected());
+    };
     failed.into_iter().map(|at| request.get(at as usize).copied().ok_or_else(unexpected)).collect()
 }
 
@@ -161,13 +166,11 @@ pub(super) async fn read(
             _ => Op::GetMany { map: name, keys: request.iter().map(|at| keys[*at].clone()).collect() },
         };
         let reply = match snapshot {
-            None => Some(execute(node, op.into()).await?),
+            None => Some(execute(node, op).await?),
             _ => {
                 let links = &**node.snapshots.links();
                 // The snapshot is lost if this partition is no longer that of all the keys.
-                look(links, (snapshot, links.partition_of(slot_in(map, first))), Some((map.clone(), op.into())))
-                    .await?
-                    .1
+                look(links, (snapshot, links.partition_of(slot_in(map, first))), Some((map.clone(), op))).await?.1
             }
         };
         match reply {
@@ -205,7 +208,9 @@ pub(super) fn partitions(node: &Node) -> Vec<Slots> {
 async fn find_in(node: &Node, map: &str, (first, last): Slots, search: &Search) -> Result<Found> {
     match act(node, map, Action::Find(SlotRange::new(first, last), search.clone())).await {
         Err(error) if error.code == Code::CrossSlot => Ok(Found::Building(0)),
-        found => found.map(found_of),
+        Err(error) => Err(error),
+        Ok(Outcome::Found(found)) => Ok(found_of(found)),
+        Ok(_) => Err(unexpected()),
     }
 }
 
@@ -230,7 +235,7 @@ impl RowStore for PeerHost {
     async fn entries(&self, map: &str, keys: Vec<Bytes>) -> keystead_stream::Result<Vec<Entry>> {
         let (node, mut found, mut open) = (self.node(), Vec::new(), Vec::new());
         for key in keys {
-            let get = command(Op::Get { map: map.to_owned(), key: key.clone() }.into());
+            let get = command(Op::Get { map: map.to_owned(), key: key.clone() });
             match node.as_ref().ok().and_then(|node| node.get_now(&get)).map(|reply| reply.body) {
                 Some(ReplyBody::Entry(stored)) => found.extend(stored.map(|stored| entry_of(key, stored.value))),
                 _ => open.push(key),
@@ -291,7 +296,7 @@ impl RowStore for PeerHost {
             let (mut changes, requests) = divide(&node, map, codec, changes)?;
             for request in requests {
                 let values = request.into_iter().filter_map(|at| changes[at].value.take()).collect();
-                act::<Vec<u64>>(&node, map, Action::Append(table::shard(map, shard), values)).await?;
+                take_numbers(&node, map, Action::Append(table::shard(map, shard), values)).await?;
             }
             Ok(())
         })
@@ -335,7 +340,7 @@ impl Store for PeerHost {
     ) -> keystead_stream::Result<BTreeMap<Bytes, u64>> {
         self.lowered(|node| async move {
             let next = |shard: Bytes| {
-                act(&node, map, Action::Append(shard.clone(), Vec::new())).map_ok(|[next]: [u64; 1]| (shard, next))
+                take_numbers(&node, map, Action::Append(shard.clone(), Vec::new())).map_ok(|next| (shard, next))
             };
             stream::iter(0..shards)
                 .map(|index| {
@@ -418,6 +423,6 @@ impl Store for PeerHost {
 
     async fn reserve(&self, map: &str, column: &str, count: u64) -> keystead_stream::Result<u64> {
         let action = Action::Reserve(format!("{map}.{column}").into(), count);
-        self.lowered(|node| async move { act(&node, map, action).await.map(|[first]: [u64; 1]| first) }).await
+        self.lowered(|node| async move { take_numbers(&node, map, action).await }).await
     }
 }

@@ -3,9 +3,9 @@
 use super::host::{PeerHost, change_metadata, unless_absent};
 use crate::errors::of_statement;
 use crate::functions;
-use crate::rows::{REQUEST_ROWS, act, execute};
+use crate::rows::{REQUEST_ROWS, act, execute, unexpected};
 use keystead_base::error::{Code, Error};
-use keystead_base::types::table::{Action, shard_beside};
+use keystead_base::types::table::{Action, Outcome, shard_beside};
 use keystead_base::types::{MapOptions, MapSpec, Op, ReplyBody, SLOTS, Slot, redis};
 use keystead_meta::{MetaView, catalog, new_map, secrets};
 use keystead_node::GridService;
@@ -127,8 +127,13 @@ impl Store for PeerHost {
         let redis = self.call(|node| async move { node.ensure_map(redis::map_spec()).await }).await?.id;
         let action = Action::Mirror(shard_beside(stream.as_bytes()), redis, stream.to_owned().into());
         self.once(|node| async move {
-            while act::<[u64; 1]>(&node, map, action.clone()).await? != [0] {}
-            Ok(())
+            loop {
+                match act(&node, map, action.clone()).await? {
+                    Outcome::Mirrored(0) => return Ok(()),
+                    Outcome::Mirrored(_) => {}
+                    _ => return Err(unexpected()),
+                }
+            }
         })
         .await
     }
@@ -138,7 +143,7 @@ impl Store for PeerHost {
             let mut from = None;
             loop {
                 let op = Op::Clear { map: map.to_owned(), from, until: Slot(SLOTS - 1), limit: REQUEST_ROWS as u32 };
-                match execute(&node, op.into()).await {
+                match execute(&node, op).await {
                     Ok(ReplyBody::Cleared { next: Some(next), .. }) => from = Some(next),
                     done => return unless_absent(done),
                 }

@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The most commands that are read ahead, and that are in flight.
 const WINDOW: usize = 512;
-/// A batch is closed at this size, so that it stays below the limit of a task's payload.
+/// A batch is closed at this size, so that it stays below the limit of a payload.
 const BATCH_BYTES: usize = 128 << 10;
 
 pub(super) async fn import(
@@ -82,11 +82,10 @@ async fn replay(client: &Client, key: Bytes, commands: Vec<Vec<Bytes>>) -> Resul
             }
             Unit { slot, resp3: false, writes: true, work: Work::Command(args.clone()) }.encode(&mut batch);
         }
-        let op =
-            Op::Task { name: redis::WRITE_BATCH.to_owned(), key: key.clone(), payload: redis::payload(batch), id: 0 };
+        let op = Op::Redis(redis::RedisBatch::for_key(key.clone(), batch.into()));
         let reply = client.execute(op, CallOptions::default()).await.map_err(|error| error.at(&location))?;
-        let ReplyBody::Task(payload) = reply.body else { return Err(Error::internal("unexpected reply type")) };
-        let answers = decode_answers(&payload.data)?;
+        let ReplyBody::Redis(answers) = reply.body else { return Err(Error::internal("unexpected reply type")) };
+        let answers = decode_answers(&answers)?;
         if let Some(text) = answers.iter().find_map(|answer| answer.reply.strip_prefix(b"-")) {
             let what = format!("the key is only partly imported: {}", text.trim_ascii().escape_ascii());
             return Err(Error::new(Code::InvalidRequest, what)

@@ -66,6 +66,7 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         "Kv/Exchange" => vec![
             (MAP_READ, batch(v1::kv_request::Op::Get(get("m")))),
             (MAP_WRITE, batch(v1::kv_request::Op::Put(put()))),
+            (WRITE, batch(v1::kv_request::Op::Redis(v1::RedisRequest { key: "k".into(), ..Default::default() }))),
         ],
         "Kv/Get" => one(MAP_READ, get("m").encode_to_vec()),
         "Kv/GetMany" => one(MAP_READ, message!(GetManyRequest { map: "m", keys: ["k".into()] })),
@@ -84,17 +85,24 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
             one(MAP_WRITE, message!(TransactRequest { map: "m", changes: [change] }))
         }
         "Kv/Clear" => one(MAP_WRITE, message!(ClearRequest { map: "m" })),
-        "Transactions/Commit" => {
+        "Transactions/Commit" | "Transactions/Exchange" => {
             let checked = v1::TransactionItem { map: "m".into(), key: "k".into(), ..Default::default() };
             let written =
                 v1::TransactionItem { action: value().map(v1::transaction_item::Action::Put), ..checked.clone() };
             let other = v1::TransactionItem { map: "other".into(), ..checked.clone() };
             let task = v1::TransactionTask { name: task.name, key: task.key, payload: task.payload };
+            let commit = |items, task| {
+                let commit = v1::CommitRequest { options: None, items, task };
+                if method == "Transactions/Commit" {
+                    return commit.encode_to_vec();
+                }
+                message!(TransactionBatch { requests: [v1::TransactionRequest { id: 1, commit: Some(commit) }] })
+            };
             vec![
-                (MAP_READ, message!(CommitRequest { items: [checked.clone()] })),
-                (MAP_WRITE, message!(CommitRequest { items: [checked.clone(), written.clone()] })),
-                (WRITE, message!(CommitRequest { items: [written, other] })),
-                (WRITE, message!(CommitRequest { items: [checked], task: task })),
+                (MAP_READ, commit(vec![checked.clone()], None)),
+                (MAP_WRITE, commit(vec![checked.clone(), written.clone()], None)),
+                (WRITE, commit(vec![written, other], None)),
+                (WRITE, commit(vec![checked], Some(task))),
             ]
         }
         "Snapshots/Scan" => one(MAP_READ, message!(SnapshotScanRequest { maps: ["m".to_owned()] })),
@@ -104,10 +112,7 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
         "Tasks/Exchange" => {
             one(WRITE, message!(TaskBatch { requests: [v1::TaskRequest { id: 1, submit: Some(task) }] }))
         }
-        "Tasks/Submit" => {
-            let redis = v1::SubmitRequest { name: "keystead.redis-read".into(), ..task.clone() };
-            vec![(WRITE, task.encode_to_vec()), (WRITE, redis.encode_to_vec())]
-        }
+        "Tasks/Submit" => one(WRITE, task.encode_to_vec()),
         "Tasks/Broadcast" | "Tasks/Scatter" | "Tasks/StartJob" | "Tasks/Cancel" | "Tasks/CancelJob" => {
             one(WRITE, Vec::new())
         }

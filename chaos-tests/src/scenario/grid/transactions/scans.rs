@@ -63,7 +63,7 @@ async fn prepare(
     let mut reads = Reads::from_iter((LISTS + scanned % 2..ALL_LISTS).step_by(2).map(|list| (list, find(list))));
     for list in appends.iter().copied() {
         let (map, key) = (map_of(node, list)?, Bytes::from(place(list).1));
-        let get = (map.clone(), Op::Get { map: map.name.clone(), key: key.clone() }.into());
+        let get = (map.clone(), Op::Get { map: map.name.clone(), key: key.clone() });
         let (_, Some(ReplyBody::Entry(entry))) =
             look(&**links, (id, SlotRange::only(slot_in(&map, &key))), Some(get)).await?
         else {

@@ -1,7 +1,7 @@
 //! What an operation touches. Routing, ordering, access control, batching and tracing read it from here, so that they
 //! need not know each operation.
 
-use super::{Condition, Cursor, JobStep, Op, Slot, SlotSet, Target, Value, affinity_of, redis, slot_of};
+use super::{Condition, Cursor, JobStep, Op, Slot, SlotSet, Target, Value, affinity_of, slot_of};
 use bytes::Bytes;
 
 /// A borrowed description of an operation. Making one neither allocates nor visits the keys.
@@ -96,18 +96,22 @@ impl Op {
             }
             Op::Forget { slot, .. } => ("forget", None, Keys::Partition(*slot), Write, Argument::None),
             Op::Barrier { slot } => ("barrier", None, Keys::Slot(*slot), Read, Argument::None),
+            Op::QuorumProbe { slot } => ("quorum_probe", None, Keys::Slot(*slot), Read, Argument::None),
             Op::Job { slot, step, .. } => {
                 let access = if matches!(step, JobStep::Get | JobStep::List) { Read } else { Write };
                 ("job", None, Keys::Slot(*slot), access, Argument::None)
             }
             Op::Task { name, key, payload, .. } => {
-                let (map, access) = of_task(name);
-                ("task", map, Keys::SlotOf(key), access, Opaque(payload.data.len()))
+                ("task", None, Keys::SlotOf(key), Access::Task(name), Opaque(payload.data.len()))
             }
             Op::PartitionTask { name, slots, payload, .. } => {
-                let (map, access) = of_task(name);
-                ("partition_task", map, Keys::Partition(slots.0), access, Opaque(payload.data.len()))
+                ("partition_task", None, Keys::Partition(slots.0), Access::Task(name), Opaque(payload.data.len()))
             }
+            Op::Transaction(transaction) => return transaction.footprint(),
+            Op::Redis(batch) => return batch.footprint(),
+            Op::Table(op) => return op.footprint(),
+            Op::Step(step) => return step.footprint(),
+            Op::Repartition(step) => return Footprint { name: "repartition_step", ..step.footprint() },
         };
         Footprint { name, map, keys, access, argument }
     }
@@ -117,16 +121,6 @@ impl Op {
 #[inline]
 fn slot_and_size(from: Option<&Cursor>) -> (Slot, usize) {
     from.map_or((Slot(0), 0), |from| (from.slot, from.after.as_ref().map_or(0, Bytes::len)))
-}
-
-/// The map and the access of a task. The reserved names stand for batches of Redis commands.
-#[inline]
-fn of_task(name: &str) -> (Option<&str>, Access<'_>) {
-    match name {
-        redis::READ_BATCH => (Some(redis::MAP), Access::Read),
-        redis::WRITE_BATCH => (Some(redis::MAP), Access::Write),
-        _ => (None, Access::Task(name)),
-    }
 }
 
 impl Footprint<'_> {
@@ -235,9 +229,12 @@ fn keys_of<T>(pairs: &[(Bytes, T)]) -> impl Iterator<Item = &Bytes> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-    use crate::types::{JobId, MapId};
+    use crate::types::redis::{RedisBatch, Scope};
+    use crate::types::table::{self, TableOp};
+    use crate::types::transaction::{Action, Item, Step, Transaction};
+    use crate::types::{JobId, MapId, TaskPayload, ValueCodec, msgpack};
 
     fn key(text: &'static str) -> Bytes {
         Bytes::from_static(text.as_bytes())
@@ -255,10 +252,16 @@ pub(super) mod tests {
     }
 
     /// Every operation, with its summary.
-    pub(in crate::types) fn examples() -> Vec<(Op, &'static str)> {
+    fn examples() -> Vec<(Op, &'static str)> {
         let (map, value, slot, until) = (|| "m".to_owned(), || Value::utf8("123"), Slot(7), Slot(9));
         let from = || Some(Cursor { map: MapId(1), slot, after: Some(key("ab")) });
-        let (payload, id) = (|| redis::payload(vec![0; 5]), 3);
+        let payload = || TaskPayload { codec: ValueCodec::Json, data: key("12345") };
+        let id = 3;
+        let redis = |scope, writes| RedisBatch { scope, database: 0, writes, defers: false, units: key("12345") };
+        let item = |action| Item { map: map(), key: key("k"), affinity: None, condition: Condition::Always, action };
+        let transaction = |action| Op::Transaction(Transaction { items: vec![item(action)], task: None });
+        let step = Step { slot, is_read: false, is_once: false, message: key("12") };
+        let append = TableOp { map: map(), action: table::Action::Append(key("s"), vec![value()]) };
         let task = |name: &str| Op::Task { name: name.into(), key: key("k"), payload: payload(), id };
         let wide = |name: &str| Op::PartitionTask { name: name.into(), slots: (slot, until), payload: payload(), id };
         let (checks, writes) =
@@ -289,9 +292,15 @@ pub(super) mod tests {
             (Op::Job { slot, id: JobId::default(), step: JobStep::List }, "job - Read #7 0 1"),
             (Op::Job { slot, id: JobId::default(), step: JobStep::Cancel }, "job - Write #7 0 1"),
             (task("t"), "task - Task(\"t\") k 6 1"),
-            (task(redis::READ_BATCH), "task redis Read k 6 1"),
             (wide("t"), "partition_task - Task(\"t\") #7 5 0"),
-            (wide(redis::WRITE_BATCH), "partition_task redis Write #7 5 0"),
+            (Op::QuorumProbe { slot }, "quorum_probe - Read #7 0 1"),
+            (transaction(Action::Get), "transaction - Read k 2 1"),
+            (transaction(Action::Put(value(), None)), "transaction - Write k 5 1"),
+            (Op::Redis(redis(Scope::Key(key("k")), false)), "redis redis Read k 6 1"),
+            (Op::Redis(redis(Scope::Slots(slot, until), true)), "redis redis Write #7 5 0"),
+            (Op::Table(append), "append_rows m Write s 4 1"),
+            (Op::Step(step.clone()), "transaction_step - Write #7 2 1"),
+            (Op::Repartition(step), "repartition_step - Write #7 2 1"),
         ]
     }
 
@@ -299,6 +308,14 @@ pub(super) mod tests {
     fn every_operation_has_its_footprint() {
         for (op, expected) in examples() {
             assert_eq!(summary(&op), expected);
+        }
+    }
+
+    #[test]
+    fn every_operation_survives_its_encoding() {
+        for (op, _) in examples() {
+            let bytes = rmp_serde::to_vec_named(&op).expect("encodes");
+            assert_eq!(msgpack::from_slice::<Op>(&bytes).expect("decodes"), op);
         }
     }
 }

@@ -2,7 +2,6 @@
 //! and pure functions, without I/O, clocks or randomness.
 
 mod codec;
-mod command;
 mod cursor;
 pub mod footprint;
 #[cfg(test)]
@@ -28,7 +27,6 @@ mod watch;
 #[doc(hidden)]
 pub use crate::flow::{LatencySummary as Took, LatencyWindow as Lately};
 pub use codec::{Codec, Json, Msgpack, Plain};
-pub use command::{Command, Operation};
 pub use cursor::Cursor;
 pub use hot_key::HotKey;
 pub use hybrid::{HybridTime, MAX_AHEAD_MS};

@@ -1,6 +1,8 @@
-//! The grid's internal replies: an operation's result and how it was served. They are encoded like requests.
+//! The reply type: an operation's result and how it was served. Partitions store the results of writes for retries, so
+//! the names of the variants and the order of their fields are a stored format.
 
 use super::request::{AckLevel, TaskPayload};
+use super::{table, transaction};
 use crate::types::{Cursor, HybridTime, JobInfo, NodeId, StoredValue};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -101,6 +103,14 @@ pub enum ReplyBody {
     Jobs(Vec<JobInfo>),
     /// The reply to a barrier: the newest revision that the leader had applied. Between peers only.
     Revision(u64),
+    /// The outcome of a transaction.
+    Transaction(transaction::Outcome),
+    /// The encoded answers to one or more of the first units of a Redis batch.
+    Redis(Bytes),
+    /// The outcome of an operation on a table.
+    Table(table::Outcome),
+    /// The encoded answer to a message of a transaction, a split or a merge.
+    Step(Bytes),
 }
 
 /// An operation's result and how it was served.

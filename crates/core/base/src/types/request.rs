@@ -1,11 +1,15 @@
-//! The requests of the public API, and the options that they share with [`Command`](super::Command). [`Op`] and
-//! [`Request`] are released and cannot grow.
+//! The request type of the client, the router and the executor: an operation and its options.
 
-use crate::types::{
-    Cursor, HybridTime, JobId, JobStep, MapId, NumberRange, SessionId, Slot, SlotSet, Value, ValueCodec,
+use super::redis::RedisBatch;
+use super::table::TableOp;
+use super::transaction::{Step, Transaction};
+use super::{
+    Cursor, HybridTime, JobId, JobStep, MapId, NumberRange, SessionId, Slot, SlotSet, Value, ValueCodec, affinity_of,
+    slot_of,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +56,7 @@ pub struct TaskPayload {
     pub data: Bytes,
 }
 
-/// One operation on one slot. Keys are the encoded key bytes.
+/// An operation that a partition executes. Keys are the encoded key bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     /// Reads one entry.
@@ -194,6 +198,12 @@ pub enum Op {
         /// A slot of the partition.
         slot: Slot,
     },
+    /// As [`Op::Barrier`], but it only proves that the partition has a quorum, and so waits for no lock. Between peers
+    /// only.
+    QuorumProbe {
+        /// A slot of the partition.
+        slot: Slot,
+    },
     /// A lifecycle step of one background task, or of all in a partition.
     Job {
         /// A slot of the partition: the job's own.
@@ -214,6 +224,16 @@ pub enum Op {
         /// The id for cancellation; 0 if it cannot be cancelled.
         id: u64,
     },
+    /// A transaction over any entries.
+    Transaction(Transaction),
+    /// A batch of Redis commands.
+    Redis(RedisBatch),
+    /// An operation on a SQL table. Between peers only.
+    Table(TableOp),
+    /// A message between the partitions of a transaction.
+    Step(Step),
+    /// A message of a split or merge. It is addressed to a group, and never follows its slot.
+    Repartition(Step),
 }
 
 /// Identifies a write so that retries are deduplicated (Raft dissertation, 6.3).
@@ -255,6 +275,28 @@ pub struct Request {
 }
 
 impl Request {
+    /// A request with the default levels, without an affinity or a stamp.
+    pub fn new(op: Op, within: Duration) -> Self {
+        Request {
+            affinity: None,
+            op,
+            read: ReadLevel::default(),
+            ack: AckLevel::default(),
+            stamp: None,
+            deadline_ms: within.as_millis() as u32,
+        }
+    }
+
+    /// An [`Op::Barrier`] for the partition of this slot, with a timeout.
+    pub fn barrier(slot: Slot, within: Duration) -> Self {
+        Request::new(Op::Barrier { slot }, within)
+    }
+
+    /// The slot of one of its keys: that of the request's affinity if set, otherwise that of the key.
+    pub fn slot_of(&self, key: &[u8]) -> Slot {
+        slot_of(self.affinity.as_deref().unwrap_or_else(|| affinity_of(key)))
+    }
+
     /// The slots that it may write to.
     pub fn reach(&self) -> SlotSet {
         self.op.footprint().keys.reach(self.affinity.as_deref())
@@ -311,5 +353,15 @@ impl Op {
     /// Whether it only reads. A task may write and counts as a write.
     pub fn is_read(&self) -> bool {
         self.footprint().is_read()
+    }
+
+    /// Whether it can be sent again without a session.
+    pub fn is_idempotent(&self) -> bool {
+        matches!(self, Op::Step(step) | Op::Repartition(step) if !step.is_once) || self.is_read()
+    }
+
+    /// Whether it belongs to work that was admitted before, and so must not be shed.
+    pub fn finishes_other_work(&self) -> bool {
+        matches!(self, Op::Step(_) | Op::Repartition(_) | Op::Job { .. })
     }
 }

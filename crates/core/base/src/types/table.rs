@@ -1,4 +1,4 @@
-//! The operations behind SQL's tables. They belong to format version 3, and travel only between peers.
+//! The operations behind SQL's tables. They travel only between peers.
 
 use super::footprint::{Access, Argument, Footprint, Keys};
 use super::{Condition, MapId, Slot, SlotRange, Value, affinity_of, slot_of};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 const SHARD_BYTES: usize = 6;
 const NUMBER_BYTES: usize = 16;
 
-/// An operation on a table's map. Its reply is MessagePack in `ReplyBody::Task`: a list of numbers, or [`Found`].
+/// An operation on a table's map. Its reply is an [`Outcome`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableOp {
     /// The map.
@@ -22,19 +22,34 @@ pub struct TableOp {
 /// What a [`TableOp`] does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
-    /// Changes distinct entries in this slot's partition. Replies with the indexes of those whose condition failed.
+    /// Changes distinct entries in this slot's partition. Replies with [`Outcome::Changed`].
     Change(Slot, Vec<Change>),
-    /// Appends values to a [`shard`] under consecutive numbers. Replies with the first.
+    /// Appends values to a [`shard`] under consecutive numbers. Replies with [`Outcome::First`].
     Append(Bytes, Vec<Value>),
-    /// Takes this many numbers of a named sequence, which starts at 1. Replies with the first.
+    /// Takes this many numbers of a named sequence, which starts at 1. Replies with [`Outcome::First`].
     Reserve(Bytes, u64),
     /// Searches an index in this slot's partition, at one moment.
     Find(SlotRange, Search),
-    /// Writes those of a producer's rows that are new. Replies with its next number before and after.
+    /// Writes those of a producer's rows that are new. Replies with [`Outcome::Pushed`].
     Push(Producer, Pushed),
-    /// Copies entries to a [`shard_beside`] the Redis stream with this map and key. Replies with 0 once the table has all
-    /// and gets every further one.
+    /// Copies entries to a [`shard_beside`] the Redis stream with this map and key. Replies with
+    /// [`Outcome::Mirrored`].
     Mirror(Bytes, MapId, Bytes),
+}
+
+/// The reply to a [`TableOp`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The indexes of the changes whose condition failed. The others are written.
+    Changed(Vec<u64>),
+    /// The first of the consecutive numbers that were taken.
+    First(u64),
+    /// The result of a search.
+    Found(Found),
+    /// The producer's next number before and after, except for [`Pushed::Begin`].
+    Pushed([u64; 2]),
+    /// How many entries were copied; 0 once the table has all and gets every further one.
+    Mirrored(u64),
 }
 
 /// A sender of numbered rows. A partition remembers how far it has come.
@@ -75,7 +90,7 @@ pub struct Numbered {
     pub value: Value,
 }
 
-/// The reply to [`Action::Find`].
+/// The result of [`Action::Find`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Found {
     /// The entries that may be in the ranges.
@@ -173,7 +188,7 @@ pub fn split_appended_key(key: &[u8]) -> Option<(&[u8], u64)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Operation, msgpack};
+    use super::super::{Op, msgpack};
     use super::*;
 
     #[test]
@@ -212,10 +227,10 @@ mod tests {
             ),
         ];
         for (action, bytes) in actions {
-            let op = Operation::Table(TableOp { map: "t".to_owned(), action });
+            let op = Op::Table(TableOp { map: "t".to_owned(), action });
             let bytes = [b"\x81\xa5Table\x82\xa3map\xa1t\xa6action\x81", bytes].concat();
             assert_eq!(rmp_serde::to_vec_named(&op).unwrap(), bytes);
-            assert_eq!(msgpack::from_slice::<Operation>(&bytes).unwrap(), op);
+            assert_eq!(msgpack::from_slice::<Op>(&bytes).unwrap(), op);
         }
     }
 }

@@ -1,15 +1,10 @@
 //! Transactions over any entries of any maps, and the envelope of the messages that commit them.
-//!
-//! [`Op`] is released and cannot grow, so the Rust client sends a [`Transaction`] as a task with a reserved name.
 
 use super::footprint::{Access, Argument, Footprint, Keys};
-use super::{Condition, Op, Operation, ReplyBody, Slot, StoredValue, TaskPayload, Value, ValueCodec, msgpack};
-use crate::error::{Code, Error, Result};
+use super::{Condition, Slot, StoredValue, TaskPayload, Value};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The task name of a transaction. No task can be registered under it.
-pub const TASK: &str = "/transaction";
 /// The grid's format version from which a transaction can span partitions.
 pub const FORMAT_VERSION: u32 = 3;
 
@@ -82,43 +77,10 @@ pub enum Outcome {
     Answered(TaskPayload),
 }
 
-fn payload(content: &impl Serialize) -> TaskPayload {
-    // These types have no part that MessagePack cannot encode.
-    TaskPayload { codec: ValueCodec::Msgpack, data: rmp_serde::to_vec(content).unwrap_or_default().into() }
-}
-
-impl Outcome {
-    /// The reply that carries it.
-    pub fn into_reply(self) -> ReplyBody {
-        ReplyBody::Task(payload(&self))
-    }
-
-    /// Reads what [`Outcome::into_reply`] wrote.
-    ///
-    /// # Errors
-    /// `InvalidRequest` for the stored reply of another write with the same session number.
-    pub fn of_reply(reply: &ReplyBody) -> Result<Self> {
-        let outcome = if let ReplyBody::Task(reply) = reply { msgpack::from_slice(&reply.data).ok() } else { None };
-        outcome.ok_or_else(|| Error::new(Code::InvalidRequest, "the session's number belongs to another kind of write"))
-    }
-}
-
 impl Transaction {
-    /// The operation of a task with the reserved name. One that cannot be decoded remains a task, which peers refuse.
-    pub(super) fn recognise(op: Op) -> Operation {
-        let Op::Task { payload, .. } = &op else { return Operation::Basic(op) };
-        msgpack::from_slice(&payload.data).map_or_else(|_| Operation::Basic(op), Operation::Transaction)
-    }
-
     /// The key of its task, or else of its first item.
     pub fn first_key(&self) -> Option<&Bytes> {
         self.task.as_ref().map(|task| &task.key).or(self.items.first().map(|item| &item.key))
-    }
-
-    /// The task that stands for it between a client and a peer.
-    pub fn into_task(self) -> Op {
-        let key = self.first_key().cloned().unwrap_or_default();
-        Op::Task { name: TASK.to_owned(), key, payload: payload(&self), id: 0 }
     }
 
     pub(super) fn footprint(&self) -> Footprint<'_> {
@@ -154,30 +116,5 @@ impl Step {
         let access = if self.is_read { Access::Read } else { Access::Write };
         let argument = Argument::Opaque(self.message.len());
         Footprint { name: "transaction_step", map: None, keys: Keys::Slot(self.slot), access, argument }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_transaction_and_its_outcome_keep_their_bytes() {
-        let item = |key: &'static str, condition, action| Item {
-            map: "m".to_owned(),
-            key: key.into(),
-            affinity: None,
-            condition,
-            action,
-        };
-        let items =
-            vec![item("a", Condition::Revision(7), Action::Delete), item("b", Condition::Always, Action::Increment(2))];
-        let task = Transaction { items: items.clone(), task: None }.into_task();
-        let Op::Task { payload, key, .. } = &task else { panic!("{task:?}") };
-        let golden = b"\x92\x92\x95\xa1m\xc4\x01a\xc0\x81\xa8Revision\x07\xa6Delete\x95\xa1m\xc4\x01b\xc0\xa6Always\x81\xa9Increment\x02\xc0";
-        assert_eq!((&payload.data[..], &key[..]), (&golden[..], &b"a"[..]));
-        assert_eq!(Operation::from(task), Operation::Transaction(Transaction { items, task: None }));
-        let ReplyBody::Task(reply) = Outcome::Refused(1, None).into_reply() else { panic!("not a task's reply") };
-        assert_eq!(&reply.data[..], b"\x81\xa7Refused\x92\x01\xc0");
     }
 }

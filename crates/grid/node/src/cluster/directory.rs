@@ -7,7 +7,7 @@ use keystead_base::error::{Code, Error};
 use keystead_base::planted::{Bug, allows_relays, planted};
 use keystead_base::types::transaction::{Task, Transaction};
 use keystead_base::types::{
-    Command, GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, Operation, ReplicaId, ValueCodec,
+    GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, ReplicaId, Request, ValueCodec,
 };
 use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_meta::{BootstrapRecord, MemberRow, MetaView};
@@ -285,9 +285,10 @@ impl Directory {
 
     /// Explains the failure of a task that is registered on other peers but not on this one. Leadership is transferred
     /// to a peer that has the task as soon as one is available.
-    pub fn explain_unregistered(&self, error: Error, request: &Command) -> Error {
-        let (Operation::Basic(Op::Task { name, .. } | Op::PartitionTask { name, .. })
-        | Operation::Transaction(Transaction { task: Some(Task { name, .. }), .. })) = &request.op
+    pub fn explain_unregistered(&self, error: Error, request: &Request) -> Error {
+        let (Op::Task { name, .. }
+        | Op::PartitionTask { name, .. }
+        | Op::Transaction(Transaction { task: Some(Task { name, .. }), .. })) = &request.op
         else {
             return error;
         };

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, GroupId, HybridTime, NodeId, ReplicaId};
+use keystead_base::types::{GroupId, HybridTime, NodeId, ReplicaId, Request};
 use keystead_meta::BootstrapRecord;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -67,7 +67,7 @@ pub mod kind {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Forward {
     /// The request.
-    pub request: Command,
+    pub request: Request,
     /// Number of peers that it has passed through, including the sender.
     pub hops: u32,
 }
@@ -78,7 +78,7 @@ pub(crate) const TRACE_VERSION: u32 = 2;
 /// A [`Forward`] that may belong to a trace. Without one, both have the same bytes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TracedForward {
-    pub(crate) request: Command,
+    pub(crate) request: Request,
     pub(crate) hops: u32,
     /// The sender's span, in the W3C form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -268,9 +268,9 @@ mod tests {
 
     #[test]
     fn a_forwarded_request_has_golden_bytes() {
-        let request = Command {
+        let request = Request {
             affinity: None,
-            op: Op::Get { map: "m".into(), key: Bytes::from_static(b"k") }.into(),
+            op: Op::Get { map: "m".into(), key: Bytes::from_static(b"k") },
             read: ReadLevel::Local,
             ack: AckLevel::MajorityFsync,
             stamp: None,

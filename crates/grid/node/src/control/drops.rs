@@ -11,7 +11,7 @@ use crate::routing::router::Router;
 use futures::stream::{self, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Error, Result};
-use keystead_base::types::{AckLevel, Command, GroupId, MapDescriptor, MapId, Op, ReadLevel, ReplyBody};
+use keystead_base::types::{AckLevel, GroupId, MapDescriptor, MapId, Op, ReadLevel, ReplyBody, Request};
 use keystead_meta as meta;
 use keystead_meta::partitions::Range;
 use std::collections::BTreeMap;
@@ -145,9 +145,9 @@ impl Drops {
     /// Deletes one chunk in one partition. Returns the number of deleted entries and whether more remain.
     async fn delete_chunk(&self, map: MapId, partition: Range) -> Result<(u64, bool)> {
         let slot = partition.slots().first;
-        let request = Command {
+        let request = Request {
             affinity: None,
-            op: Op::Forget { map, slot, limit: CHUNK_ENTRIES }.into(),
+            op: Op::Forget { map, slot, limit: CHUNK_ENTRIES },
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,

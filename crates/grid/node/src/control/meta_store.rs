@@ -9,7 +9,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::is_view_frozen;
 use keystead_base::types::{
-    AckLevel, Command, Condition, GroupId, MapId, Op, ReadLevel, Reply, ReplyBody, StoredValue, Value, slot_of,
+    AckLevel, Condition, GroupId, MapId, Op, ReadLevel, Reply, ReplyBody, Request, StoredValue, Value, slot_of,
 };
 use keystead_meta::{MetaView, RowChange};
 use keystead_partition::rows::{self, PartitionRow};
@@ -81,10 +81,10 @@ impl MetaStore {
         &self.directory
     }
 
-    fn request(&self, op: Op) -> Command {
-        Command {
+    fn request(&self, op: Op) -> Request {
+        Request {
             affinity: Some(AFFINITY),
-            op: op.into(),
+            op,
             read: ReadLevel::Linearizable,
             ack: AckLevel::MajorityFsync,
             stamp: None,

@@ -21,10 +21,9 @@ use crate::watch::replicated_maps::LocalEntry;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::redis::{RedisBatch, Scope};
 use keystead_base::types::{
-    Command, GridId, GroupId, HybridTime, JobId, JobInfo, JobStep, MapDescriptor, MapId, MapSpec, NodeId, Op,
-    Operation, Reply, ReplyBody, Request, WatchRequest, affinity_of, slot_of,
+    GridId, GroupId, HybridTime, JobId, JobInfo, JobStep, MapDescriptor, MapId, MapSpec, NodeId, Op, Reply, ReplyBody,
+    Request, WatchRequest, affinity_of, slot_of,
 };
 use keystead_meta::{self as meta, MemberIntent, Preview, WhatIf};
 use keystead_partition::compute::ResultMap;
@@ -38,12 +37,8 @@ use tokio_util::sync::CancellationToken;
 impl Node {
     /// Returns a guard that cancels a task without a session when its caller stops waiting, because that client will
     /// not retry. A task with a session is not cancelled: its retry may already be in flight.
-    fn cancel_if_dropped(&self, request: &mut Command) -> Option<CancelOnDrop> {
-        let (Operation::Basic(Op::Task { id, .. }) | Operation::Redis(RedisBatch { scope: Scope::Key(_), id, .. })) =
-            &mut request.op
-        else {
-            return None;
-        };
+    fn cancel_if_dropped(&self, request: &mut Request) -> Option<CancelOnDrop> {
+        let Op::Task { id, .. } = &mut request.op else { return None };
         if request.stamp.is_some() {
             return None;
         }
@@ -136,11 +131,7 @@ impl ComputeService for Node {
 #[async_trait::async_trait]
 #[keystead_macros::outline]
 impl GridService for Node {
-    async fn execute(&self, request: Request, hops: u32) -> Result<Reply> {
-        self.execute_command(request.into(), hops).await
-    }
-
-    async fn execute_command(&self, mut request: Command, hops: u32) -> Result<Reply> {
+    async fn execute(&self, mut request: Request, hops: u32) -> Result<Reply> {
         let guard = self.cancel_if_dropped(&mut request);
         let outcome = self.router.execute(request, hops).await;
         if let Some(guard) = guard {
@@ -154,18 +145,10 @@ impl GridService for Node {
         request: Request,
         reply: StreamReply,
     ) -> std::result::Result<GroupId, Box<(Request, StreamReply)>> {
-        self.submit_command(request.clone().into(), reply).map_err(|refused| Box::new((request, refused.1)))
+        self.router.submit_here(request, reply)
     }
 
-    fn submit_command(
-        &self,
-        command: Command,
-        reply: StreamReply,
-    ) -> std::result::Result<GroupId, Box<(Command, StreamReply)>> {
-        self.router.submit_here(command, reply)
-    }
-
-    fn get_now(&self, request: &Command) -> Option<Reply> {
+    fn get_now(&self, request: &Request) -> Option<Reply> {
         self.router.get_now(request)
     }
 

@@ -8,7 +8,7 @@ use super::{DEADLINE, Peers};
 use futures::StreamExt;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, Op, RemovalCause, WatchEvent, WatchKind, WatchRequest, redis};
+use keystead_base::types::{Op, RemovalCause, Request, WatchEvent, WatchKind, WatchRequest, redis};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -97,7 +97,7 @@ impl Peers {
     /// A watch on a peer that is cut off sees no changes and no error.
     pub(super) async fn check_contact(&self) {
         if self.hub.is_tracking() {
-            let size = Command::new(Op::Size { map: redis::MAP.to_owned(), slot: None }, CUT_OFF);
+            let size = Request::new(Op::Size { map: redis::MAP.to_owned(), slot: None }, CUT_OFF);
             if !matches!(clock::timeout(CUT_OFF, self.router.execute(size, 0)).await, Ok(Ok(_))) {
                 self.hub.invalidate_all();
             }

@@ -13,14 +13,12 @@ use bytes::Bytes;
 use keystead_base::clock::{self, Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::redis::{RedisBatch, Scope};
-use keystead_base::types::{
-    Command, Operation, ReplyBody, SessionId, SessionStamp, Slot, SlotRange, redis, transaction,
-};
+use keystead_base::types::{Op, ReplyBody, Request, SessionId, SessionStamp, Slot, SlotRange, redis};
 use keystead_meta::MetaView;
 use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
 use keystead_resp::reply::Reply;
-use keystead_resp::unit::{Answer, Effect, Repeated, Unit, VERSION, VERSION_WITH_DATABASE};
+use keystead_resp::unit::{Answer, Effect, Repeated, Unit, VERSION};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -126,8 +124,8 @@ impl LaneTable {
 }
 
 /// A linearizable request that waits through a failover.
-pub(super) fn request(op: impl Into<Operation>) -> Command {
-    Command::new(op, DEADLINE)
+pub(super) fn request(op: Op) -> Request {
+    Request::new(op, DEADLINE)
 }
 
 /// Answers a `GET` without the executor, if this peer leads its key and can prove that at once.
@@ -208,8 +206,7 @@ impl Server {
         loop {
             // Lets the connections that are ready add their units first.
             tokio::task::yield_now().await;
-            let mut encoded = if database == 0 { vec![VERSION] } else { vec![VERSION_WITH_DATABASE, database] };
-            let may_refer = self.node.directory.view().active_version() >= transaction::FORMAT_VERSION;
+            let mut encoded = vec![VERSION];
             let (count, number, first) = {
                 let mut lane = lock(lane);
                 if lane.queue.is_empty() {
@@ -222,20 +219,20 @@ impl Server {
                 while let Some((unit, ..)) =
                     lane.queue.get(count).filter(|_| count < BATCH_UNITS && encoded.len() < BATCH_BYTES)
                 {
-                    if may_refer {
-                        repeated.encode(unit, &mut encoded)
-                    } else {
-                        unit.encode(&mut encoded)
-                    }
+                    repeated.encode(unit, &mut encoded);
                     count += 1;
                 }
                 lane.batches += 1;
                 (count, lane.batches, lane.queue.front().and_then(|(unit, ..)| unit.slot))
             };
             let slots = table.partitions.get(partition).copied().unwrap_or(SlotRange::only(Slot(first.unwrap_or(0))));
-            let (scope, units) = (Scope::Slots(slots.first, slots.last), redis::payload(encoded));
-            let id = if partition < partitions { RedisBatch::DEFERRING } else { 0 };
-            let mut batch = request(Operation::Redis(RedisBatch { scope, writes, units, id }));
+            let mut batch = request(Op::Redis(RedisBatch {
+                scope: Scope::Slots(slots.first, slots.last),
+                database,
+                writes,
+                defers: partition < partitions,
+                units: encoded.into(),
+            }));
             // Every earlier batch is answered or abandoned, so its partition refuses a late copy after this one.
             batch.stamp = writes.then(|| {
                 let (first_sent, given_up) = (self.node.router.time(), Vec::new());
@@ -278,13 +275,13 @@ impl Server {
         self.prepared(database).await.is_ok()
     }
 
-    async fn send(&self, batch: Command) -> Result<Vec<Answer>> {
-        let ReplyBody::Task(payload) = self.call(batch, 0).await? else { return Err(unexpected()) };
-        decode_answers(&payload.data)
+    async fn send(&self, batch: Request) -> Result<Vec<Answer>> {
+        let ReplyBody::Redis(answers) = self.call(batch, 0).await? else { return Err(unexpected()) };
+        decode_answers(&answers)
     }
 
     /// Executes a request on the map of a database, and creates the map again if it was dropped.
-    pub(super) async fn call(&self, request: Command, database: u8) -> Result<ReplyBody> {
+    pub(super) async fn call(&self, request: Request, database: u8) -> Result<ReplyBody> {
         let mut reply = self.node.router.execute(request.clone(), 0).await;
         if reply.as_ref().is_err_and(|error| error.code == Code::NoSuchMap) {
             self.prepared(database).await?;

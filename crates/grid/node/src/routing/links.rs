@@ -8,7 +8,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::repeated_step;
 use keystead_base::types::transaction::{FORMAT_VERSION, Step};
-use keystead_base::types::{Command, Operation, PartitionId, Reply, ReplyBody, Slot, SlotRange};
+use keystead_base::types::{Op, PartitionId, Reply, ReplyBody, Request, Slot, SlotRange};
 use keystead_meta::MetaView;
 use keystead_meta::pipelines::activate;
 use keystead_partition::repartition::Courier;
@@ -41,7 +41,7 @@ fn stopping() -> Error {
 
 fn content_of(reply: Result<Reply>) -> Result<Bytes> {
     match reply.map_err(removal_as_shutdown)?.body {
-        ReplyBody::Task(reply) => Ok(reply.data),
+        ReplyBody::Step(content) => Ok(content),
         _ => Err(Error::internal("a step has a reply of another kind")),
     }
 }
@@ -52,7 +52,7 @@ impl Courier for RouterLinks {
     }
 
     fn send(&self, partition: PartitionId, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
-        let (router, request) = (self.router.upgrade(), Command::new(Operation::Repartition(step), within));
+        let (router, request) = (self.router.upgrade(), Request::new(Op::Repartition(step), within));
         let send = async move |router: Option<Arc<Router>>, request| {
             let router = router.ok_or_else(stopping)?;
             content_of(router.execute_in(partition.group(), request, None, 0, Instant::now() + within).await)
@@ -88,7 +88,7 @@ impl Links for RouterLinks {
     fn call(&self, step: Step, within: Duration) -> BoxFuture<'static, Result<Bytes>> {
         let is_repeated = repeated_step() && !step.is_once;
         if is_repeated {
-            let (router, copy) = (self.router.clone(), Command::new(Operation::Step(step.clone()), within));
+            let (router, copy) = (self.router.clone(), Request::new(Op::Step(step.clone()), within));
             clock::spawn(async move {
                 clock::sleep(REPEATED_AFTER).await;
                 Some(router.upgrade()?.execute(copy, 0).await)
@@ -100,7 +100,7 @@ impl Links for RouterLinks {
             if is_repeated && step.slot.0.is_multiple_of(3) {
                 clock::sleep(REPEATED_AFTER).await;
             }
-            let reply = router.ok_or_else(stopping)?.execute(Command::new(Operation::Step(step), within), 0).await;
+            let reply = router.ok_or_else(stopping)?.execute(Request::new(Op::Step(step), within), 0).await;
             content_of(reply)
         })
     }

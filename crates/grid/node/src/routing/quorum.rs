@@ -7,8 +7,7 @@
 use super::router::Router;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error};
-use keystead_base::types::{PartitionId, Slot};
-use keystead_partition::executor::quorum_probe;
+use keystead_base::types::{Op, PartitionId, Request, Slot};
 use std::time::Duration;
 
 /// How long a missing quorum is waited for: as long as a command waits by default.
@@ -22,7 +21,8 @@ pub(crate) async fn missing(router: &Router, partition: PartitionId, slot: Slot,
     let is_no_majority = |error: &Error| error.code == Code::NoMajority;
     router.trouble(partition.group()).filter(is_no_majority)?;
     let wait = WAIT.min(expires.saturating_duration_since(Instant::now()) * 4 / 5);
-    let probe = router.execute_in(partition.group(), quorum_probe(slot, wait), None, 0, Instant::now() + wait);
+    let request = Request::new(Op::QuorumProbe { slot }, wait);
+    let probe = router.execute_in(partition.group(), request, None, 0, Instant::now() + wait);
     // Boxed: the probe is large and rare, and there is one of these futures per partition.
     Box::pin(probe).await.err().filter(is_no_majority)
 }

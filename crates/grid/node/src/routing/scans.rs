@@ -10,9 +10,7 @@ use futures::FutureExt;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Error, Result};
-use keystead_base::types::{
-    Command, Cursor, MapDescriptor, Op, Operation, Reply, ReplyBody, Served, Slot, StoredValue,
-};
+use keystead_base::types::{Cursor, MapDescriptor, Op, Reply, ReplyBody, Request, Served, Slot, StoredValue};
 use std::time::Duration;
 
 /// Maximum number of partitions that a scan of a sparse map prefetches.
@@ -55,7 +53,7 @@ impl Page {
 
 /// A clear in progress.
 struct Clearing<'a> {
-    request: &'a Command,
+    request: &'a Request,
     map: &'a MapDescriptor,
     hops: u32,
     expires: Instant,
@@ -85,12 +83,12 @@ impl Router {
     /// ends before it.
     pub(crate) async fn scan(
         &self,
-        request: Command,
+        request: Request,
         map: MapDescriptor,
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
-        let Operation::Basic(Op::Scan { from, until, limit, max_bytes, .. }) = &request.op else {
+        let Op::Scan { from, until, limit, max_bytes, .. } = &request.op else {
             return Err(unexpected());
         };
         let (limit, max_bytes) = ((*limit).max(1) as usize, *max_bytes as usize);
@@ -148,12 +146,12 @@ impl Router {
     /// cursor in the response is then the first position not reached, and the count includes entries deleted beyond it.
     pub(crate) async fn clear(
         &self,
-        request: Command,
+        request: Request,
         map: MapDescriptor,
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
-        let Operation::Basic(Op::Clear { from, until, .. }) = &request.op else { return Err(unexpected()) };
+        let Op::Clear { from, until, .. } = &request.op else { return Err(unexpected()) };
         let first = from.clone().or(Cursor::at_slot(map.id, 0)).ok_or_else(unexpected)?;
         let walk = Clearing { request: &request, map: &map, hops, expires };
         if request.stamp.is_some() {
@@ -219,17 +217,17 @@ impl Router {
 
     /// Deletes a bounded number of entries in the partition of a cursor.
     async fn clear_chunk(&self, walk: &Clearing<'_>, at: Cursor, until: Slot) -> Result<Reply> {
-        let Operation::Basic(Op::Clear { limit, .. }) = &walk.request.op else { return Err(unexpected()) };
+        let Op::Clear { limit, .. } = &walk.request.op else { return Err(unexpected()) };
         let map = walk.map.name.clone();
         let op = Op::Clear { map, from: Some(at), until, limit: *limit };
-        let part = Command { op: op.into(), ..walk.request.clone() };
+        let part = Request { op, ..walk.request.clone() };
         self.execute_by_slot(part, Some(walk.map.clone()), walk.hops, walk.expires).await
     }
 
     /// Sums the counts of all partitions. Each is read at a different moment.
     pub(crate) async fn size(
         &self,
-        request: Command,
+        request: Request,
         map: MapDescriptor,
         hops: u32,
         expires: Instant,
@@ -238,7 +236,7 @@ impl Router {
         let sizes = self.with_partitions(|view| {
             let parts = Vec::from_iter(view.ranges().iter().map(|range| {
                 let op = Op::Size { map: map.name.clone(), slot: Some(range.slots().first) };
-                let part = Command { op: op.into(), ..request.clone() };
+                let part = Request { op, ..request.clone() };
                 self.execute_in(range.id.group(), part, Some(map.clone()), hops, expires)
             }));
             stream::iter(parts).buffered(MAX_CONCURRENT_SIZES).try_collect()
@@ -256,9 +254,9 @@ impl Router {
     }
 }
 
-fn scan_part(request: &Command, at: Cursor, last: Slot, left: (usize, usize)) -> Command {
+fn scan_part(request: &Request, at: Cursor, last: Slot, left: (usize, usize)) -> Request {
     let mut part = request.clone();
-    if let Operation::Basic(Op::Scan { from, until, limit, max_bytes, .. }) = &mut part.op {
+    if let Op::Scan { from, until, limit, max_bytes, .. } = &mut part.op {
         (*from, *until) = (Some(at), last);
         // Both values are at most the requested limits, so they fit in `u32`.
         (*limit, *max_bytes) = (left.0 as u32, left.1 as u32);

@@ -2,18 +2,18 @@
 //! or an error's message.
 
 use keystead_base::error::Result;
-use keystead_base::types::{Command, GroupId};
+use keystead_base::types::{GroupId, Request};
 use keystead_telemetry::spans::{self, Kind};
 use tracing::Span;
 
-fn describe(span: &Span, request: &Command) {
+fn describe(span: &Span, request: &Request) {
     let footprint = request.op.footprint();
     span.record("db.operation.name", footprint.name).record("db.collection.name", footprint.map);
 }
 
 /// The span of a request on an `Exchange` stream. A stream outlives any trace, so each request is sampled by itself.
 #[inline]
-pub fn streamed(request: &Command) -> Span {
+pub fn streamed(request: &Request) -> Span {
     if !spans::sample() {
         return Span::none();
     }
@@ -23,7 +23,7 @@ pub fn streamed(request: &Command) -> Span {
 }
 
 /// The span of one attempt within the current request.
-pub(super) fn attempt(name: &str, kind: Kind, group: GroupId, request: &Command) -> Span {
+pub(super) fn attempt(name: &str, kind: Kind, group: GroupId, request: &Request) -> Span {
     let span = spans::child(name, kind);
     if !span.is_disabled() {
         describe(&span, request);

@@ -12,8 +12,7 @@ use bytes::Bytes;
 use compute::ComputeService;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    Command, GridId, GroupId, HybridTime, MapDescriptor, MapId, MapSpec, NodeId, Reply, Request, StoredValue,
-    WatchRequest,
+    GridId, GroupId, HybridTime, MapDescriptor, MapId, MapSpec, NodeId, Reply, Request, StoredValue, WatchRequest,
 };
 use keystead_meta::{MemberIntent, Preview, WhatIf};
 use keystead_partition::executor::StreamReply;
@@ -48,27 +47,8 @@ pub trait GridService: ComputeService {
         Err(Box::new((request, reply)))
     }
 
-    /// As [`GridService::execute`], for any operation. The API layers call this.
-    async fn execute_command(&self, command: Command, hops: u32) -> Result<Reply> {
-        let unknown = || Error::new(Code::ProtocolMismatch, "this peer does not support the operation");
-        self.execute(command.into_request().ok_or_else(unknown)?, hops).await
-    }
-
-    /// As [`GridService::submit_here`], for any operation. The API layers call this.
-    ///
-    /// # Errors
-    /// Returns both arguments if the command does not qualify.
-    fn submit_command(
-        &self,
-        command: Command,
-        reply: StreamReply,
-    ) -> std::result::Result<GroupId, Box<(Command, StreamReply)>> {
-        let Some(request) = command.clone().into_request() else { return Err(Box::new((command, reply))) };
-        self.submit_here(request, reply).map_err(|refused| Box::new((refused.0.into(), refused.1)))
-    }
-
     /// Answers a linearizable get on the caller's thread, if this peer leads the key and need not wait.
-    fn get_now(&self, _command: &Command) -> Option<Reply> {
+    fn get_now(&self, _request: &Request) -> Option<Reply> {
         None
     }
 

@@ -12,7 +12,7 @@ use futures::{FutureExt, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, Command, Op, PartitionId, ReadLevel, Reply, ReplyBody, SessionStamp, SlotRange, SlotSet, TaskPayload,
+    AckLevel, Op, PartitionId, ReadLevel, Reply, ReplyBody, Request, SessionStamp, SlotRange, SlotSet, TaskPayload,
 };
 use keystead_meta::MetaView;
 use std::collections::BTreeMap;
@@ -88,9 +88,9 @@ async fn run(
     let one = |(partition, slots): PartitionSlots| {
         let (name, payload) = (request.name.clone(), request.payload.clone());
         let op = Op::PartitionTask { name, slots: (slots.first, slots.last), payload, id: request.id };
-        let request = Command {
+        let request = Request {
             affinity: None,
-            op: op.into(),
+            op,
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: stamp.clone(),
@@ -152,7 +152,7 @@ fn merged_with_failed() -> Error {
 async fn execute(
     router: &Router,
     (partition, SlotRange { first: slot, .. }): PartitionSlots,
-    request: Command,
+    request: Request,
     expires: Instant,
 ) -> Result<Reply> {
     // Checked first, so that the caller learns for certain that the task did not run.

@@ -5,7 +5,7 @@ use super::jobs::Jobs;
 use keystead_base::clock::{self, Instant, run_future};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, Command, GroupId, JobId, JobInfo, JobState, JobStep, MapDescriptor, Op, ReadLevel, Reply, ReplyBody,
+    AckLevel, GroupId, JobId, JobInfo, JobState, JobStep, MapDescriptor, Op, ReadLevel, Reply, ReplyBody, Request,
     Slot, TaskPayload,
 };
 use keystead_partition::compute::{JobContext, JobGrid, JobIdentity, JobProgress};
@@ -176,9 +176,9 @@ impl JobGrid for LocalGrid {
         if !self.jobs.leads(self.group) {
             return Err(lost());
         }
-        let mut request = Command {
+        let mut request = Request {
             affinity: None,
-            op: op.into(),
+            op,
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,
@@ -195,7 +195,7 @@ impl JobGrid for LocalGrid {
     }
 
     async fn confirm(&self) -> Result<()> {
-        let request = Command::barrier(self.jobs.slots(self.group).0, COMMAND_TIMEOUT);
+        let request = Request::barrier(self.jobs.slots(self.group).0, COMMAND_TIMEOUT);
         // A hop count of 1 prevents forwarding: only this peer may confirm.
         let until = Instant::now() + COMMAND_TIMEOUT;
         self.jobs.router.execute_in(self.group, request, None, 1, until).await.map(drop)

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{
-    AckLevel, Command, GroupId, JobId, JobInfo, JobState, JobStep, Op, ReadLevel, ReplyBody, Slot,
+    AckLevel, GroupId, JobId, JobInfo, JobState, JobStep, Op, ReadLevel, ReplyBody, Request, Slot,
 };
 use keystead_partition::MapDirectory;
 use keystead_partition::compute::{MAX_TEXT, Registry, cut};
@@ -199,9 +199,9 @@ impl Jobs {
             JobId(0) => self.first_slot(group),
             id => id.slot(),
         };
-        let request = Command {
+        let request = Request {
             affinity: None,
-            op: Op::Job { slot, id, step }.into(),
+            op: Op::Job { slot, id, step },
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,
@@ -217,7 +217,7 @@ impl Jobs {
     /// # Errors
     /// As [`Jobs::step`].
     pub async fn step_of(&self, id: JobId, step: JobStep) -> Result<JobInfo> {
-        let request = Command::new(Op::Job { slot: id.slot(), id, step }, STEP_TIMEOUT);
+        let request = Request::new(Op::Job { slot: id.slot(), id, step }, STEP_TIMEOUT);
         let reply = self.router.execute_by_slot(request, None, 0, Instant::now() + STEP_TIMEOUT).await?;
         self.request_poll();
         match reply.body {

@@ -17,7 +17,7 @@ use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result, Retry};
-use keystead_base::types::{AckLevel, Command, GroupId, NodeId, Op, PartitionId, ReadLevel, SlotRange, Value};
+use keystead_base::types::{AckLevel, GroupId, NodeId, Op, PartitionId, ReadLevel, Request, SlotRange, Value};
 use keystead_meta::MetaView;
 use keystead_net::peer::Lane;
 use keystead_partition::compute::{Reduced, ResultMap};
@@ -393,9 +393,9 @@ async fn write(node: &Node, result: ResultMap, expires: Instant) -> Result<()> {
         }
         bytes = 0;
         let left = expires.saturating_duration_since(Instant::now());
-        let request = Command {
+        let request = Request {
             affinity: None,
-            op: Op::PutMany { map: result.map.clone(), entries: std::mem::take(&mut chunk) }.into(),
+            op: Op::PutMany { map: result.map.clone(), entries: std::mem::take(&mut chunk) },
             read: ReadLevel::default(),
             ack: AckLevel::default(),
             stamp: None,

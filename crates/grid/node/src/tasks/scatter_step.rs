@@ -10,7 +10,7 @@ use crate::service::compute::{MapReply, StepCall};
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, PartitionId, Slot, SlotRange, TaskPayload};
+use keystead_base::types::{PartitionId, Request, Slot, SlotRange, TaskPayload};
 use keystead_partition::View;
 use keystead_partition::compute::{PartitionScan, Registry};
 use keystead_runtime::engine::Cancellation;
@@ -91,7 +91,7 @@ impl Mapper {
 
     /// Confirms that this peer leads and has applied every write acknowledged earlier.
     async fn confirm(&self, partition: PartitionId, slot: Slot, expires: Instant) -> Result<()> {
-        let request = Command::barrier(slot, expires.saturating_duration_since(Instant::now()));
+        let request = Request::barrier(slot, expires.saturating_duration_since(Instant::now()));
         // A hop count of 1 prevents forwarding: only this peer may confirm.
         self.router.execute_in(partition.group(), request, None, 1, expires).await.map(drop)
     }

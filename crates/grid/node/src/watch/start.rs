@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, PartitionId, Position, ReplyBody, Slot};
+use keystead_base::types::{PartitionId, Position, ReplyBody, Request, Slot};
 use std::collections::BTreeMap;
 
 /// Maximum number of leaders that one watch queries concurrently.
@@ -41,7 +41,7 @@ impl Watching {
 
     pub(super) async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
         let first = self.directory.view().range_of(partition).map_or(Slot(0), |range| range.slots().first);
-        let request = Command::barrier(first, expires.saturating_duration_since(Instant::now()));
+        let request = Request::barrier(first, expires.saturating_duration_since(Instant::now()));
         Ok(self.router.execute_in(partition.group(), request, None, 0, expires).await?.body)
     }
 }

@@ -12,8 +12,8 @@ use crate::state::expiry::is_expired;
 use keystead_base::clock::WallClock;
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{
-    AckLevel, Command, Eviction, HybridTime, MapDescriptor, NodeId, Op, Operation, Reply, ReplyBody, SLOTS, Served,
-    Slot, StoredValue,
+    AckLevel, Eviction, HybridTime, MapDescriptor, NodeId, Op, Reply, ReplyBody, Request, SLOTS, Served, Slot,
+    StoredValue,
 };
 use keystead_raft::{Confirmer, Group};
 use std::sync::Arc;
@@ -114,8 +114,8 @@ impl DirectReader {
     }
 
     /// Answers a get, or returns `None` if the executor has to. Never blocks on the disk.
-    pub(super) fn get(&self, map: &MapDescriptor, request: &Command, run_ended: impl Fn() -> bool) -> Option<Reply> {
-        let Operation::Basic(Op::Get { key, .. }) = &request.op else { return None };
+    pub(super) fn get(&self, map: &MapDescriptor, request: &Request, run_ended: impl Fn() -> bool) -> Option<Reply> {
+        let Op::Get { key, .. } = &request.op else { return None };
         let slot = request.slot_of(key);
         // In this order, because an unlock notes its writes first.
         let is_busy = (self.is_locked(slot) && !planted(Bug::ReadThroughLock)) || self.in_flight.any_in(slot);

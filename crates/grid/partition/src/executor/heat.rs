@@ -322,7 +322,7 @@ mod tests {
             stamp: None,
             deadline_ms: 1,
         };
-        (0..1_000).for_each(|_| heat.answered(&request));
+        (0..1_000).for_each(|_| heat.record(|| request.op.footprint()));
         let reading = heat.read(Instant::now() + Duration::from_millis(1));
         assert!(reading.per_second > 900 && reading.keys.is_empty(), "{reading:?}");
     }

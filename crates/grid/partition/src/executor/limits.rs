@@ -11,7 +11,7 @@ use crate::state::indexes::MapSize;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{Command, Eviction, MapDescriptor, MapId};
+use keystead_base::types::{Eviction, MapDescriptor, MapId, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most entries that one command evicts.
@@ -65,7 +65,7 @@ impl Run {
     }
 
     /// Records reads of a map with eviction.
-    pub(super) fn note_reads(&mut self, limited: &[MapDescriptor], request: &Command) {
+    pub(super) fn note_reads(&mut self, limited: &[MapDescriptor], request: &Request) {
         let evicting = limited.iter().find(|map| map.options.eviction != Eviction::None);
         let Some(map) = evicting.filter(|map| self.limited(map)) else { return };
         let footprint = request.op.footprint();

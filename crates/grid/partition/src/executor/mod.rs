@@ -18,6 +18,7 @@ mod expiry;
 mod fuzz;
 pub(crate) mod heat;
 mod limits;
+mod migrate;
 mod port;
 mod prefetch;
 mod read_bypass;
@@ -37,7 +38,6 @@ use super::operations::overlay::MapDirectory;
 use super::operations::user_code::TaskRunner;
 use super::sessions::SessionLimits;
 use super::state::replica::ReplicaState;
-pub use crate::compat::{Answer, Answered, Job};
 pub use crate::pacer::Pacer;
 use crate::queue::Queue;
 use cancelled::Cancelled;
@@ -47,7 +47,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::FlowControl;
 #[doc(hidden)]
 pub use keystead_base::flow::{CommitSummary as Lately, CommitTimes as Times};
-use keystead_base::types::{Command, GroupId, MapDescriptor, NodeId, Reply, RunId};
+use keystead_base::types::{GroupId, MapDescriptor, NodeId, Reply, Request, RunId};
 use keystead_raft::{Confirmer, Group, Leadership, Verdict};
 pub use port::Commit;
 pub use port::MapWrite;
@@ -59,8 +59,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
-#[doc(hidden)]
-pub use transactions::quorum_probe;
 
 /// How long the only voter of a partition waits for another member's clock after a start.
 const CLOCK_WAIT: Duration = Duration::from_secs(3);
@@ -146,7 +144,7 @@ pub(super) fn count(counter: &AtomicU64) {
 /// A command for an executor.
 pub struct QueuedJob {
     /// The request; its keys lie in this partition.
-    pub request: Command,
+    pub request: Request,
     /// The map that it names; `None` for a task.
     pub map: Option<MapDescriptor>,
     /// The number of peers that forwarded it.
@@ -240,7 +238,7 @@ impl Executor {
     }
 
     /// Answers a linearizable get on the caller's thread, if that needs no waiting.
-    pub fn get_now(&self, map: &MapDescriptor, request: &Command) -> Option<Reply> {
+    pub fn get_now(&self, map: &MapDescriptor, request: &Request) -> Option<Reply> {
         let port = self.port.borrow();
         let port = port.as_ref()?;
         port.direct.get(map, request, || port.has_ended())

@@ -35,11 +35,11 @@ mod tests {
     use super::super::{QueuedJob, ReplyTo};
     use super::*;
     use keystead_base::clock::Instant;
-    use keystead_base::types::{Command, Op, Slot, Value};
+    use keystead_base::types::{Op, Request, Slot, Value};
     use tokio::sync::oneshot;
 
     fn job(op: Op) -> BoxedJob {
-        let request = Command::new(op, std::time::Duration::from_secs(1));
+        let request = Request::new(op, std::time::Duration::from_secs(1));
         let reply = ReplyTo::Caller(oneshot::channel().0);
         Box::new(QueuedJob {
             request,

@@ -34,7 +34,8 @@ impl Run {
             let what = format!("cannot read the stored reply: {}", error.brief());
             Error::new(Code::OutcomeUnknown, what)
         };
-        let body = kept.and_then(|row| answers::decode(&row)).map_err(unreadable).and_then(|answer| answer);
+        let answer = kept.and_then(|row| answers::decode(&row, &job.request.op));
+        let body = answer.map_err(unreadable).and_then(|answer| answer);
         let waiting = Waiting { job, body };
         match self.view.pending_number(row) {
             None => self.answer(waiting),

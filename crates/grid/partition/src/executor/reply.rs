@@ -2,9 +2,8 @@
 //! replies on one channel. A stream reply needs no allocation, timer or wake-up of its own. Every request gets exactly
 //! one reply: dropping a stream's handle sends `Dropped`.
 
-use crate::compat::Answered;
 use keystead_base::error::Result;
-use keystead_base::types::{Command, Reply};
+use keystead_base::types::{Reply, Request};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -23,7 +22,7 @@ pub enum StreamOutcome {
     /// The reply.
     Done(Reply),
     /// It failed here. The request is returned so that it can be retried elsewhere.
-    Failed(keystead_base::error::Error, Box<Command>),
+    Failed(keystead_base::error::Error, Box<Request>),
     /// It was dropped: a write may have taken effect.
     Dropped,
 }
@@ -33,25 +32,14 @@ pub enum StreamOutcome {
 pub struct StreamReply {
     ticket: u64,
     /// Bounded by the stream's in-flight limit; `None` once answered.
-    sender: Option<Sender>,
+    sender: Option<mpsc::UnboundedSender<StreamAnswer>>,
     token: Option<Arc<()>>,
-}
-
-#[derive(Debug)]
-enum Sender {
-    Commands(mpsc::UnboundedSender<StreamAnswer>),
-    Requests(mpsc::UnboundedSender<Answered>),
 }
 
 impl StreamReply {
     /// A handle that sends the reply for `ticket` to `sender`.
-    pub fn for_command(ticket: u64, sender: mpsc::UnboundedSender<StreamAnswer>) -> Self {
-        StreamReply { ticket, sender: Some(Sender::Commands(sender)), token: None }
-    }
-
-    /// As [`StreamReply::for_command`], for a stream of the public API's requests.
-    pub fn new(ticket: u64, sender: mpsc::UnboundedSender<Answered>) -> Self {
-        StreamReply { ticket, sender: Some(Sender::Requests(sender)), token: None }
+    pub fn new(ticket: u64, sender: mpsc::UnboundedSender<StreamAnswer>) -> Self {
+        StreamReply { ticket, sender: Some(sender), token: None }
     }
 
     /// Holds a reference to the token until the request is answered.
@@ -66,12 +54,8 @@ impl StreamReply {
 
     fn answer(&mut self, outcome: StreamOutcome) {
         let Some(sender) = self.sender.take() else { return };
-        let answer = StreamAnswer { ticket: self.ticket, outcome };
         // The stream may have ended.
-        match sender {
-            Sender::Commands(sender) => drop(sender.send(answer)),
-            Sender::Requests(sender) => drop(sender.send(answer.into())),
-        }
+        drop(sender.send(StreamAnswer { ticket: self.ticket, outcome }));
     }
 }
 
@@ -92,7 +76,7 @@ pub enum ReplyTo {
 
 impl ReplyTo {
     /// Sends the reply, which is discarded if the receiver is gone.
-    pub fn deliver(self, outcome: Result<Reply>, request: Command) {
+    pub fn deliver(self, outcome: Result<Reply>, request: Request) {
         match self {
             ReplyTo::Caller(sender) => drop(sender.send(outcome)),
             ReplyTo::Stream(mut stream) => stream.answer(match outcome {
@@ -106,11 +90,7 @@ impl ReplyTo {
     pub fn is_closed(&self) -> bool {
         match self {
             ReplyTo::Caller(sender) => sender.is_closed(),
-            ReplyTo::Stream(stream) => match &stream.sender {
-                Some(Sender::Commands(sender)) => sender.is_closed(),
-                Some(Sender::Requests(sender)) => sender.is_closed(),
-                None => true,
-            },
+            ReplyTo::Stream(stream) => stream.sender.as_ref().is_none_or(mpsc::UnboundedSender::is_closed),
         }
     }
 }
@@ -118,10 +98,9 @@ impl ReplyTo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compat::Answer;
     use bytes::Bytes;
     use keystead_base::error::{Code, Error};
-    use keystead_base::types::{AckLevel, Op, ReadLevel, Request};
+    use keystead_base::types::{AckLevel, Op, ReadLevel};
 
     fn request() -> Request {
         let op = Op::Get { map: "m".into(), key: Bytes::new() };
@@ -133,13 +112,13 @@ mod tests {
     fn a_streams_request_is_answered_once_whatever_becomes_of_it() {
         let (sender, mut answers) = mpsc::unbounded_channel();
         let place = |ticket| ReplyTo::Stream(StreamReply::new(ticket, sender.clone()));
-        place(1).send(Err(Error::new(Code::NoLeader, "none")), request());
+        place(1).deliver(Err(Error::new(Code::NoLeader, "none")), request());
         drop(place(2));
         StreamReply::new(3, sender.clone()).withdraw();
         let first = answers.try_recv().expect("answered");
-        assert!(matches!(first, Answered { ticket: 1, answer: Answer::Failed(error, again) }
+        assert!(matches!(first, StreamAnswer { ticket: 1, outcome: StreamOutcome::Failed(error, again) }
             if error.code == Code::NoLeader && *again == request()));
-        assert!(matches!(answers.try_recv(), Ok(Answered { ticket: 2, answer: Answer::Dropped })));
+        assert!(matches!(answers.try_recv(), Ok(StreamAnswer { ticket: 2, outcome: StreamOutcome::Dropped })));
         assert!(answers.try_recv().is_err(), "what is withdrawn is not answered");
         let open = place(4);
         assert!(!open.is_closed());

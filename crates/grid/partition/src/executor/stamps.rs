@@ -2,7 +2,7 @@
 
 use keystead_base::error::{Code, Error};
 use keystead_base::types::footprint::{Access, Argument, Footprint, Keys};
-use keystead_base::types::{Operation, SessionId, SessionStamp};
+use keystead_base::types::{Op, SessionId, SessionStamp};
 use std::hash::Hasher;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -15,14 +15,14 @@ const RECENT_WRITES: usize = 64;
 pub(super) struct RecentWrites(Vec<(SessionId, u64, u64)>);
 
 impl RecentWrites {
-    pub(super) fn note(&mut self, stamp: &SessionStamp, op: &Operation) {
+    pub(super) fn note(&mut self, stamp: &SessionStamp, op: &Op) {
         // Allocated by the first write, because most partitions are idle.
         self.0.resize(RECENT_WRITES, Default::default());
         self.0[index(stamp)] = (stamp.session, stamp.number, fingerprint(op));
     }
 
     /// Whether the stamp is known to belong to a different write.
-    pub(super) fn is_reused(&self, stamp: &SessionStamp, op: &Operation) -> bool {
+    pub(super) fn is_reused(&self, stamp: &SessionStamp, op: &Op) -> bool {
         self.0.get(index(stamp)).is_some_and(|&(session, number, noted)| {
             (session, number) == (stamp.session, stamp.number) && noted != fingerprint(op)
         })
@@ -34,7 +34,7 @@ fn index(stamp: &SessionStamp) -> usize {
 }
 
 /// Covers only what no retry may change.
-fn fingerprint(op: &Operation) -> u64 {
+fn fingerprint(op: &Op) -> u64 {
     let Footprint { name, map, keys, access, argument } = op.footprint();
     let mut hasher = Chained(0);
     hasher.write(name.as_bytes());

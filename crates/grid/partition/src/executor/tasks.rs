@@ -15,8 +15,7 @@ use crate::state::expiry::expires_at;
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::redis::RedisBatch;
-use keystead_base::types::{MapDescriptor, Op, Operation, ReplyBody, SessionId, Slot, StoredValue};
+use keystead_base::types::{MapDescriptor, Op, ReplyBody, SessionId, Slot, StoredValue};
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
@@ -57,7 +56,7 @@ impl TaskGroup {
 /// The slots that a task may read and write, first and last.
 fn slots_of(job: &QueuedJob) -> (Slot, Slot) {
     match &job.request.op {
-        Operation::Basic(Op::PartitionTask { slots, .. }) => *slots,
+        Op::PartitionTask { slots, .. } => *slots,
         _ => (slot_of(job), slot_of(job)),
     }
 }
@@ -168,8 +167,7 @@ impl Run {
     }
 
     fn task_call(&self, job: &QueuedJob) -> Option<TaskCall> {
-        let Operation::Basic(op) = &job.request.op else { return None };
-        let (name, key, last_slot, payload) = match op {
+        let (name, key, last_slot, payload) = match &job.request.op {
             Op::Task { name, key, payload, .. } => (name, key.clone(), None, payload),
             Op::PartitionTask { name, slots, payload, .. } => (name, Bytes::new(), Some(slots.1), payload),
             _ => return None,
@@ -189,7 +187,7 @@ impl Run {
     }
 
     pub(super) fn is_cancelled(&self, job: &QueuedJob) -> bool {
-        job.request.op.task_id().is_some_and(|id| id != RedisBatch::DEFERRING && self.cancelled.contains(id))
+        job.request.op.task_id().is_some_and(|id| self.cancelled.contains(id))
     }
 
     /// A task's writes as rows; `limited` gets the maps with limits among those it wrote to.

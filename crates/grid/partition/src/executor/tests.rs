@@ -204,7 +204,7 @@ impl Three {
     /// Submits a command and returns the receiver of its reply.
     fn ask(&self, request: Request, expires: Instant) -> Result<oneshot::Receiver<Result<Reply>>> {
         let (sender, answer) = oneshot::channel();
-        self.executor.submit(job(request, expires, ReplyTo::Caller(sender)))?;
+        self.executor.enqueue(job(request, expires, ReplyTo::Caller(sender)))?;
         Ok(answer)
     }
 
@@ -217,8 +217,8 @@ impl Three {
     }
 }
 
-fn job(request: Request, expires: Instant, reply: ReplyTo) -> Job {
-    Job { request, map: Some(map()), hops: 0, expires, flown: false, reply }
+fn job(request: Request, expires: Instant, reply: ReplyTo) -> QueuedJob {
+    QueuedJob { request, map: Some(map()), hops: 0, expires, flown: false, has_passed: false, reply }
 }
 
 fn request(op: Op, stamp: Option<SessionStamp>) -> Request {
@@ -391,10 +391,10 @@ async fn an_expired_stream_read_does_not_wait_for_a_quorum() {
     clock::sleep(three.group(1).lease()).await;
     let (sender, mut answers) = mpsc::unbounded_channel();
     let read = |ticket, expires| job(get(), expires, ReplyTo::Stream(StreamReply::new(ticket, sender.clone())));
-    three.executor.submit(read(1, Instant::now() + Duration::from_millis(300))).expect("taken");
-    three.executor.submit(read(2, later())).expect("taken");
+    three.executor.enqueue(read(1, Instant::now() + Duration::from_millis(300))).expect("taken");
+    three.executor.enqueue(read(2, later())).expect("taken");
     let dropped = timeout(TIMEOUT, answers.recv()).await.expect("it is let go").expect("a stream");
-    assert!(matches!(dropped, Answered { ticket: 1, answer: Answer::Dropped }), "{dropped:?}");
+    assert!(matches!(dropped, StreamAnswer { ticket: 1, outcome: StreamOutcome::Dropped }), "{dropped:?}");
     assert!(answers.try_recv().is_err(), "the other has time");
 }
 
@@ -405,7 +405,7 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
     let (sender, mut answers) = mpsc::unbounded_channel();
     let streamed = |ticket, request| {
         let reply = ReplyTo::Stream(StreamReply::new(ticket, sender.clone()));
-        three.executor.submit(job(request, later(), reply)).expect("taken");
+        three.executor.enqueue(job(request, later(), reply)).expect("taken");
     };
     let before = three.group(1).status().last_log;
     streamed(1, put(1));
@@ -416,7 +416,7 @@ async fn stopping_an_executor_fails_pending_commands_with_retryable_errors() {
     let mut codes = BTreeMap::new();
     for _ in 1..=3 {
         let said = timeout(TIMEOUT, answers.recv()).await.expect("in time").expect("a stream");
-        let Answer::Failed(error, _) = said.answer else { panic!("not to be repeated: {said:?}") };
+        let StreamOutcome::Failed(error, _) = said.outcome else { panic!("not to be repeated: {said:?}") };
         codes.insert(said.ticket, error.code);
     }
     let expected = [(1, Code::OutcomeUnknown), (2, Code::ShuttingDown), (3, Code::ShuttingDown)];

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use keystead_base::clock::{Instant, settled_ms};
 use keystead_base::error::{Code, Error};
 use keystead_base::failpoint;
-use keystead_base::types::{AckLevel, HybridTime, MapDescriptor, Op, Operation, ReplyBody, Slot};
+use keystead_base::types::{AckLevel, HybridTime, MapDescriptor, Op, ReplyBody, Slot};
 use keystead_stream::engine::rows::Writes;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -141,11 +141,11 @@ impl Run {
             }
             match job.request.op {
                 _ if is_task => group.add(job),
-                Operation::Redis(_) => self.execute_redis(&mut turn, job, &mut jobs).await?,
-                Operation::Transaction(_) => self.execute_transaction(&mut turn, job),
-                Operation::Step(_) => self.execute_step(&mut turn, job),
-                Operation::Repartition(_) => self.obey_change(&mut turn, job),
-                Operation::Basic(_) | Operation::Table(_) => self.execute(&mut turn, job),
+                Op::Redis(_) => self.execute_redis(&mut turn, job, &mut jobs).await?,
+                Op::Transaction(_) => self.execute_transaction(&mut turn, job),
+                Op::Step(_) => self.execute_step(&mut turn, job),
+                Op::Repartition(_) => self.obey_change(&mut turn, job),
+                _ => self.execute(&mut turn, job),
             }
             if group.is_full() {
                 self.run_tasks(&mut turn, &mut group, &mut jobs).await?;
@@ -222,7 +222,7 @@ impl Run {
                 return None;
             }
             Admission::Now(answer) => {
-                let body = answers::decode(&answer).and_then(|answer| answer);
+                let body = answers::decode(&answer, &job.request.op).and_then(|answer| answer);
                 turn.waiting.push(Waiting { job, body });
                 return None;
             }
@@ -241,12 +241,12 @@ impl Run {
     }
 
     pub(super) fn execute(&mut self, turn: &mut Turn, job: BoxedJob) {
-        if let Operation::Basic(Op::Forget { map, limit, .. }) = job.request.op {
+        if let Op::Forget { map, limit, .. } = job.request.op {
             let (body, writes) = self.forget(map, limit);
             self.record(turn, job, body, writes, &[]);
             return;
         }
-        if let Operation::Basic(Op::Job { id, step, .. }) = &job.request.op {
+        if let Op::Job { id, step, .. } = &job.request.op {
             let done = jobs::execute(&self.view, *id, step, self.time.ms());
             let (body, writes) = match done {
                 Ok(done) => (Ok(done.body), done.writes),
@@ -255,7 +255,7 @@ impl Run {
             self.record(turn, job, body, writes, &[]);
             return;
         }
-        if matches!(job.request.op, Operation::Basic(Op::Barrier { .. })) {
+        if matches!(job.request.op, Op::Barrier { .. } | Op::QuorumProbe { .. }) {
             // The revision is filled in when the reply is sent: see `Run::answer`.
             self.record(turn, job, Ok(ReplyBody::Revision(0)), Vec::new(), &[]);
             return;
@@ -371,7 +371,7 @@ impl Run {
             return all;
         }
         let Waiting { job, body: Ok(_) } = read else { return all };
-        let (Operation::Basic(Op::Get { .. }), Some(map)) = (&job.request.op, &job.map) else { return all };
+        let (Op::Get { .. }, Some(map)) = (&job.request.op, &job.map) else { return all };
         let rows = operations::rows_read(&self.view, map, &job.request);
         // Expiry depends on the partition's time, which every batch advances.
         if rows.iter().any(|row| self.view.expiry(row).is_some_and(|at| at != 0)) {

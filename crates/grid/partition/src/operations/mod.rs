@@ -28,7 +28,7 @@ use bytes::Bytes;
 use keystead_base::error::{Error, Result};
 use keystead_base::types::footprint::Keys;
 use keystead_base::types::table::{Action, TableOp};
-use keystead_base::types::{Command, MapDescriptor, Op, Operation, ReplyBody, Slot, StoredValue, Value};
+use keystead_base::types::{MapDescriptor, Op, ReplyBody, Request, Slot, StoredValue, Value};
 use overlay::View;
 
 /// The result of an operation.
@@ -50,7 +50,7 @@ impl Done {
 struct Scope<'a> {
     view: &'a View,
     map: &'a MapDescriptor,
-    request: &'a Command,
+    request: &'a Request,
     /// The partition's newest revision; raised once per operation that writes.
     revision: &'a mut u64,
 }
@@ -107,19 +107,9 @@ impl Scope<'_> {
 ///
 /// # Errors
 /// `WrongCodec`, `NumberOverflow`, `CrossSlot`, `CorruptRow`: nothing is written.
-pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Command, revision: &mut u64) -> Result<Done> {
+pub(super) fn execute(view: &View, map: &MapDescriptor, request: &Request, revision: &mut u64) -> Result<Done> {
     let mut scope = Scope { view, map, request, revision };
     match &request.op {
-        Operation::Basic(op) => execute_basic(scope, op),
-        Operation::Table(op) => table::execute(&mut scope, &op.action),
-        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) | Operation::Repartition(_) => {
-            Err(Error::internal("Redis commands or a transaction were dispatched as a map operation"))
-        }
-    }
-}
-
-fn execute_basic(mut scope: Scope<'_>, op: &Op) -> Result<Done> {
-    match op {
         Op::Get { key, .. } => entries::get(&scope, key),
         Op::GetMany { keys, .. } => entries::get_many(&scope, keys),
         Op::Put { key, value, condition, previous, ttl_ms, .. } => {
@@ -130,7 +120,10 @@ fn execute_basic(mut scope: Scope<'_>, op: &Op) -> Result<Done> {
         Op::Delete { key, condition, previous, .. } => entries::delete(&mut scope, key, condition, *previous),
         Op::Increment { key, delta, .. } => numbers::increment(&mut scope, key, *delta),
         Op::Transact { checks, writes, .. } => transact::transact(&mut scope, checks, writes),
-        Op::Barrier { .. } => Err(Error::internal("a barrier was dispatched as a map operation")),
+        Op::Table(op) => table::execute(&mut scope, &op.action),
+        Op::Barrier { .. } | Op::QuorumProbe { .. } => {
+            Err(Error::internal("a barrier was dispatched as a map operation"))
+        }
         Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
             let bounds = bulk::Bounds { limit: *limit, bytes: *max_bytes };
             bulk::scan(&scope, prefix, from.as_ref(), *until, bounds)
@@ -141,28 +134,31 @@ fn execute_basic(mut scope: Scope<'_>, op: &Op) -> Result<Done> {
         Op::Task { .. } | Op::PartitionTask { .. } | Op::Job { .. } => {
             Err(Error::internal("a task was dispatched as a map operation"))
         }
+        Op::Redis(_) | Op::Transaction(_) | Op::Step(_) | Op::Repartition(_) => {
+            Err(Error::internal("Redis commands or a transaction were dispatched as a map operation"))
+        }
     }
 }
 
 /// The rows whose values a request will read, as far as its keys and the existing keys determine them.
-pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Bytes> {
+pub fn rows_read(view: &View, map: &MapDescriptor, request: &Request) -> Vec<Bytes> {
     let scope = Scope { view, map, request, revision: &mut 0 };
     match &request.op {
-        Operation::Basic(Op::Transact { checks, .. }) => checks.iter().map(|(key, _)| scope.row(key)).collect(),
+        Op::Transact { checks, .. } => checks.iter().map(|(key, _)| scope.row(key)).collect(),
         // On disk, finding its rows takes the same reads as the scan itself.
-        Operation::Basic(Op::Scan { .. }) if view.replica.is_on_disk() => Vec::new(),
-        Operation::Basic(Op::Scan { prefix, from, until, limit, max_bytes, .. }) => {
+        Op::Scan { .. } if view.replica.is_on_disk() => Vec::new(),
+        Op::Scan { prefix, from, until, limit, max_bytes, .. } => {
             let bounds = bulk::Bounds { limit: *limit, bytes: *max_bytes };
             // An invalid request is reported when it is executed.
             let page = bulk::page(&scope, prefix, from.as_ref(), *until, bounds);
             page.map(|(rows, _)| rows.into_iter().map(|found| found.row).collect()).unwrap_or_default()
         }
-        Operation::Table(TableOp { action: Action::Change(_, changes), .. }) => {
+        Op::Table(TableOp { action: Action::Change(_, changes), .. }) => {
             changes.iter().map(|change| scope.row(&change.key)).collect()
         }
-        Operation::Table(TableOp { action: Action::Find(_, search), .. }) => find::rows_read(&scope, search),
+        Op::Table(TableOp { action: Action::Find(_, search), .. }) => find::rows_read(&scope, search),
         // These at most check for existence, which needs no value. On disk, `apply` looks their rows up.
-        Operation::Basic(Op::PutMany { .. }) => Vec::new(),
+        Op::PutMany { .. } => Vec::new(),
         op => match op.footprint().keys {
             Keys::One(key) => vec![scope.row(key)],
             Keys::SlotOf(_) => Vec::new(),
@@ -175,7 +171,7 @@ pub fn rows_read(view: &View, map: &MapDescriptor, request: &Command) -> Vec<Byt
 ///
 /// # Errors
 /// `InvalidRequest`, `CorruptRow`; `Internal` for a request that writes.
-pub fn read(view: &View, map: &MapDescriptor, request: &Command) -> Result<ReplyBody> {
+pub fn read(view: &View, map: &MapDescriptor, request: &Request) -> Result<ReplyBody> {
     if !request.op.is_read() {
         return Err(Error::internal("a write was dispatched to the read-only path"));
     }

@@ -1,14 +1,13 @@
 //! SQL's operations: conditional changes of many entries, appends and sequences, and the dispatch of the others.
 
 use super::conditions::holds;
-use super::{Done, Scope, check_entry, check_key};
+use super::{Done, Scope, check_entry, check_key, find, mirror, push};
 use crate::entry::RowWrite;
 use crate::{View, rows};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::table::{Action, Change, appended_key};
-use keystead_base::types::{Condition, MapId, ReplyBody, Slot, TaskPayload, Value, ValueCodec, slot_of};
-use serde::Serialize;
+use keystead_base::types::table::{Action, Change, Outcome, appended_key};
+use keystead_base::types::{Condition, MapId, ReplyBody, Slot, Value, slot_of};
 
 /// A shard's first number is the time shifted by this, so that a table that is created again repeats no number.
 const NUMBER_BITS_PER_MS: u32 = 20;
@@ -16,22 +15,18 @@ const NUMBER_BITS_PER_MS: u32 = 20;
 pub(super) fn execute(scope: &mut Scope<'_>, action: &Action) -> Result<Done> {
     let mut writes = Vec::new();
     scope.next_revision();
-    let numbers = match action {
-        Action::Change(_, changes) => change(scope, changes, &mut writes)?,
-        Action::Append(shard, values) => vec![append(scope, shard, values, &mut writes)?],
+    let outcome = match action {
+        Action::Change(_, changes) => Outcome::Changed(change(scope, changes, &mut writes)?),
+        Action::Append(shard, values) => Outcome::First(append(scope, shard, values, &mut writes)?),
         Action::Reserve(name, count) => {
-            vec![reserve(scope.view, rows::sequence_row(slot_of(name), scope.map.id, name), 1, *count, &mut writes)?]
+            let row = rows::sequence_row(slot_of(name), scope.map.id, name);
+            Outcome::First(reserve(scope.view, row, 1, *count, &mut writes)?)
         }
-        Action::Mirror(shard, redis, key) => vec![super::mirror::copy(scope, shard, (*redis, key), &mut writes)?],
-        Action::Push(producer, rows) => super::push::execute(scope, producer, rows, &mut writes)?.to_vec(),
-        Action::Find(_, search) => return Done::read(reply(&super::find::execute(scope, search)?)?),
+        Action::Mirror(shard, redis, key) => Outcome::Mirrored(mirror::copy(scope, shard, (*redis, key), &mut writes)?),
+        Action::Push(producer, rows) => Outcome::Pushed(push::execute(scope, producer, rows, &mut writes)?),
+        Action::Find(_, search) => Outcome::Found(find::execute(scope, search)?),
     };
-    Ok(Done { body: reply(&numbers)?, writes })
-}
-
-fn reply(content: &impl Serialize) -> Result<ReplyBody> {
-    let data = rmp_serde::to_vec(content).map_err(|error| Error::internal(error.to_string()))?.into();
-    Ok(ReplyBody::Task(TaskPayload { codec: ValueCodec::Msgpack, data }))
+    Ok(Done { body: ReplyBody::Table(outcome), writes })
 }
 
 /// Returns the number of the first row.

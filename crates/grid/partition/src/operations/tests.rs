@@ -44,7 +44,7 @@ impl Table {
     }
 
     fn run(&mut self, op: Op) -> Result<ReplyBody> {
-        let request = Command::new(op, std::time::Duration::from_millis(1));
+        let request = Request::new(op, std::time::Duration::from_millis(1));
         let done = execute(&self.view, &self.map, &request, &mut self.revision)?;
         for write in done.writes {
             self.view.write(1, write.row.clone(), write.value().cloned());

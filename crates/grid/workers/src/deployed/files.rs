@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Command, Condition, KeyCodec, MapSpec, Op, ReplyBody, Value, ValueCodec};
+use keystead_base::types::{Condition, KeyCodec, MapSpec, Op, ReplyBody, Request, Value, ValueCodec};
 use keystead_meta::apps::Version;
 use keystead_node::{GridService, Node};
 use keystead_wire::report::MAX_APP_BYTES;
@@ -42,8 +42,8 @@ fn keys(app: &str, version: &Version) -> Vec<Bytes> {
 
 async fn execute(node: &Node, op: Op) -> Result<ReplyBody> {
     let (read, ack) = Default::default();
-    let command = Command { affinity: None, op: op.into(), read, ack, stamp: None, deadline_ms: DEADLINE_MS };
-    Ok(node.execute_command(command, 0).await?.body)
+    let command = Request { affinity: None, op, read, ack, stamp: None, deadline_ms: DEADLINE_MS };
+    Ok(node.execute(command, 0).await?.body)
 }
 
 pub(crate) async fn store(node: &Node, app: &str, version: &Version, content: &Bytes) -> Result<()> {

@@ -40,6 +40,7 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
     }
     Some(match method {
         "Kv/Exchange" => (Exchange, "map.access"),
+        "Transactions/Exchange" => (Exchange, "transaction"),
         "Transactions/Commit" => (Named, "transaction"),
         "Watch/GetLocal" | "Snapshots/Scan" => (Named, "map.read"),
         "Watch/Watch" => (Named, "map.watch"),

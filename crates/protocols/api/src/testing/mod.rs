@@ -175,7 +175,7 @@ impl GridService for FakePeer {
         match outcome {
             // Drop the request without a reply.
             Err(error) if error.code == Code::NoMajority => drop(reply),
-            outcome => ReplyTo::Stream(reply).send(outcome, request),
+            outcome => ReplyTo::Stream(reply).deliver(outcome, request),
         }
         Ok(GroupId(1))
     }

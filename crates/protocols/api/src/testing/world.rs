@@ -225,7 +225,10 @@ fn apply(state: &mut State, op: &Op) -> Result<ReplyBody> {
             ReplyBody::Number { value: number + delta, revision: state.revision }
         }
         Op::Task { name, payload, .. } if name == "echo" => ReplyBody::Task(payload.clone()),
-        Op::Job { .. } => return Err(Error::new(Code::InvalidRequest, "clients send no such operation")),
+        Op::Job { .. } | Op::QuorumProbe { .. } | Op::Table(_) | Op::Step(_) | Op::Repartition(_) => {
+            return Err(Error::new(Code::InvalidRequest, "clients send no such operation"));
+        }
+        Op::Transaction(_) | Op::Redis(_) => return Err(Error::internal("the fake grid does not run this operation")),
         Op::Barrier { .. } => ReplyBody::Revision(0),
         Op::Task { name, .. } | Op::PartitionTask { name, .. } => {
             return Err(Error::new(Code::NoSuchTask, format!("there is no task \"{name}\"")));

@@ -4,8 +4,8 @@ use crate::{CallOptions, Client, compute};
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::transaction::{Action, Item, Outcome, TASK, Task, Transaction};
-use keystead_base::types::{Condition, KeyCodec, Operation, StoredValue, Value, ValueCodec, whole_ms};
+use keystead_base::types::transaction::{Action, Item, Outcome, Task, Transaction};
+use keystead_base::types::{Condition, KeyCodec, Op, ReplyBody, StoredValue, Value, ValueCodec, whole_ms};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ impl Client {
     /// Commits, and first creates the missing maps that are written to if `create_maps` is set.
     pub(super) async fn commit(&self, transaction: Transaction) -> Result<Outcome> {
         let deadline = Instant::now() + self.shared.config.deadline;
-        let send = || self.execute_operation(Operation::Transaction(transaction.clone()), CallOptions::default());
+        let send = || self.execute_operation(Op::Transaction(transaction.clone()), CallOptions::default());
         let mut reply = send().await;
         if self.shared.config.create_maps
             && reply.as_ref().is_err_and(|error| error.code == Code::NoSuchMap)
@@ -89,14 +89,10 @@ impl Client {
                 reply = send().await;
             }
         }
-        let refuses_task =
-            |error: &Error| error.code == Code::InvalidName && error.what.starts_with(&format!("{TASK:?}"));
-        let reply = reply.map_err(|error| match refuses_task(&error) {
-            true => Error::new(Code::ProtocolMismatch, "a peer runs a release without transactions over several slots")
-                .remedy("upgrade every peer"),
-            false => error,
-        });
-        Outcome::of_reply(&reply?.body)
+        match reply?.body {
+            ReplyBody::Transaction(outcome) => Ok(outcome),
+            _ => Err(other_outcome()),
+        }
     }
 
     /// Returns false, and creates nothing, if a missing map is only read.

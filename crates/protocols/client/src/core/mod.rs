@@ -29,7 +29,7 @@ use keystead_base::clock::{Instant, Random};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::{Backoff, RetryBudget};
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{AckLevel, Command, HybridTime, Reply, SessionId, Slot, SlotSet};
+use keystead_base::types::{AckLevel, HybridTime, Reply, Request, SessionId, Slot, SlotSet};
 use overload::Patience;
 use session::Sessions;
 use silence::Silences;
@@ -41,11 +41,12 @@ use timeouts::AdaptiveTimeout;
 /// A peer's address.
 pub(super) type Peer = Arc<str>;
 
-/// Which of a peer's two streams.
+/// Which of a peer's streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LaneKind {
     Kv,
     Tasks,
+    Transactions,
 }
 
 /// One stream to one peer.
@@ -68,7 +69,7 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// A call as it is submitted. `others` are the further slots that a write touches.
 pub(super) struct Call {
-    pub(super) request: Command,
+    pub(super) request: Request,
     pub(super) slot: Slot,
     pub(super) others: Vec<Slot>,
     pub(super) deadline: Instant,
@@ -78,7 +79,7 @@ pub(super) struct Call {
 #[derive(Debug)]
 pub(super) enum Effect {
     /// Send a request on a stream, opening it if need be.
-    Send { lane: LaneKey, epoch: u64, wire_id: u64, request: Command },
+    Send { lane: LaneKey, epoch: u64, wire_id: u64, request: Request },
     /// Close a stream.
     Close { lane: LaneKey },
     /// Request the placement from a peer, with a timeout.
@@ -105,7 +106,7 @@ struct Write {
 }
 
 struct Pending {
-    request: Command,
+    request: Request,
     slot: Slot,
     others: Vec<Slot>,
     deadline: Instant,

@@ -5,7 +5,7 @@ use super::{ATTEMPT_BITS, Core, Effect, LaneKind, MAX_DOUBLINGS, State};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error};
 use keystead_base::flow::RetryBudget;
-use keystead_base::types::{MAX_ABANDONED_RANGES, NumberRange, Op, Operation, ReadLevel, SessionStamp, Slot};
+use keystead_base::types::{MAX_ABANDONED_RANGES, NumberRange, Op, ReadLevel, SessionStamp, Slot};
 
 impl Core {
     /// Sends a waiting call if order allows.
@@ -132,9 +132,11 @@ impl Core {
         };
         // There is always an endpoint; without one the call waits for its deadline.
         let Some(peer) = peer else { return };
-        // The messages of the `Kv` stream are released and cannot grow, so newer operations travel with the tasks.
-        let is_kv = matches!(&pending.request.op, Operation::Basic(op) if !matches!(op, Op::Task { .. }));
-        let kind = if is_kv { LaneKind::Kv } else { LaneKind::Tasks };
+        let kind = match pending.request.op {
+            Op::Task { .. } => LaneKind::Tasks,
+            Op::Transaction(_) => LaneKind::Transactions,
+            _ => LaneKind::Kv,
+        };
         let lane = (peer, kind);
         let epoch = self.epochs.get(&lane).copied().unwrap_or(0);
         pending.attempts += 1;

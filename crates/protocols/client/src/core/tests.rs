@@ -48,9 +48,9 @@ fn core(dice: Arc<Dice>, now: Instant) -> Core {
     Core::new(timing(), dice, Routes::new(endpoints, table("a", 1)), time)
 }
 
-fn request(op: Op) -> Command {
+fn request(op: Op) -> Request {
     let (read, ack) = (ReadLevel::Linearizable, AckLevel::MajorityFsync);
-    Command { affinity: None, op: op.into(), read, ack, stamp: None, deadline_ms: 0 }
+    Request { affinity: None, op, read, ack, stamp: None, deadline_ms: 0 }
 }
 
 fn put(key: &str, value: u64) -> Op {
@@ -78,7 +78,7 @@ fn call(op: Op, deadline: Instant) -> Call {
     Call { request: request(op), slot, others, deadline }
 }
 
-fn sends(core: &mut Core) -> Vec<(LaneKey, u64, Command)> {
+fn sends(core: &mut Core) -> Vec<(LaneKey, u64, Request)> {
     let send = |effect| match effect {
         Effect::Send { lane, wire_id, request, .. } => Some((lane, wire_id, request)),
         _ => None,
@@ -86,7 +86,7 @@ fn sends(core: &mut Core) -> Vec<(LaneKey, u64, Command)> {
     core.take_effects().into_iter().filter_map(send).collect()
 }
 
-fn number(request: &Command) -> u64 {
+fn number(request: &Request) -> u64 {
     request.stamp.as_ref().expect("stamped").number
 }
 
@@ -337,7 +337,7 @@ async fn an_ended_session_is_reported_and_replaced() {
     core.on_time(HybridTime::from_ms(900_000), now);
     core.submit(2, call(put("k", 2), now + Duration::from_secs(3)), now);
     let second = sends(&mut core).remove(0).2;
-    let session = |request: &Command| request.stamp.as_ref().map(|stamp| stamp.session);
+    let session = |request: &Request| request.stamp.as_ref().map(|stamp| stamp.session);
     assert_ne!(session(&first), session(&second));
     assert_eq!(number(&second), 1);
     let first_sent = second.stamp.as_ref().map(|stamp| stamp.first_sent.ms());
@@ -348,7 +348,7 @@ async fn an_ended_session_is_reported_and_replaced() {
 async fn first_sent_follows_replies_and_the_own_clock_but_stays_over_retries() {
     let now = start();
     let mut core = core(Arc::new(Dice(AtomicU64::new(1))), now);
-    let first_sent = |request: &Command| request.stamp.as_ref().map(|stamp| stamp.first_sent.ms());
+    let first_sent = |request: &Request| request.stamp.as_ref().map(|stamp| stamp.first_sent.ms());
     core.submit(1, call(put("k", 1), now + Duration::from_secs(60)), now + Duration::from_millis(5));
     let (lane, wire_id, first) = sends(&mut core).remove(0);
     assert_eq!(first_sent(&first), Some(1005));

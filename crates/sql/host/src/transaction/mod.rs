@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use indexed::Place;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::table::{self, Action, TableOp};
-use keystead_base::types::{Condition, MapDescriptor, MapId, Operation, ReplyBody, SlotRange, StoredValue, msgpack};
+use keystead_base::types::{Condition, MapDescriptor, MapId, Op, ReplyBody, SlotRange, StoredValue};
 use keystead_index::Search;
 use keystead_node::Node;
 use keystead_sql_tables::store::Slots;
@@ -143,14 +143,16 @@ impl Open {
         own: &BTreeSet<Place>,
     ) -> Result<Found> {
         let (slots, snapshot) = (SlotRange::new(first, last), self.snapshot(node).await?.map(|snapshot| snapshot.id));
-        let op = Operation::Table(TableOp { map: map.name.clone(), action: Action::Find(slots, search.clone()) });
+        let op = Op::Table(TableOp { map: map.name.clone(), action: Action::Find(slots, search.clone()) });
         let looked = match look(&**node.snapshots.links(), (snapshot, slots), Some((map.clone(), op))).await {
             // The partition was split or merged. As outside of a transaction, the statement scans instead.
             Err(error) if snapshot.is_none() && error.code == Code::Compacted => return Ok(Found::Building(0)),
             looked => looked?,
         };
-        let (mark, Some(ReplyBody::Task(reply))) = looked else { return Err(unexpected()) };
-        let mut found = found_of(msgpack::from_slice(&reply.data).map_err(|_| unexpected())?);
+        let (mark, Some(ReplyBody::Table(table::Outcome::Found(found)))) = looked else {
+            return Err(unexpected());
+        };
+        let mut found = found_of(found);
         if let Found::Entries { sorted, irregular, .. } = &mut found {
             self.shared.buffer.lock().note_seen(map, (slots, mark), Some(search))?;
             let written = self.written(map.id);

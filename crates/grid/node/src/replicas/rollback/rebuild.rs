@@ -10,9 +10,8 @@ use crate::lifecycle::node::Node;
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, NodeId, ReplicaId, Slot};
+use keystead_base::types::{GroupId, NodeId, Op, ReplicaId, Request, Slot};
 use keystead_meta as meta;
-use keystead_partition::executor::quorum_probe;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -205,7 +204,7 @@ impl Node {
     async fn with_quorum(&self, group: GroupId, replica: ReplicaId) -> Result<(GroupId, ReplicaId)> {
         let partition = group.partition().ok_or_else(|| Error::new(Code::NotReady, "the metadata is outdated"))?;
         let first = self.directory.view().range_of(partition).map_or(Slot(0), |range| range.slots().first);
-        let request = quorum_probe(first, QUORUM_TIMEOUT);
+        let request = Request::new(Op::QuorumProbe { slot: first }, QUORUM_TIMEOUT);
         self.router.execute_in(group, request, None, 0, Instant::now() + QUORUM_TIMEOUT).await?;
         Ok((group, replica))
     }

@@ -11,7 +11,7 @@ use crate::replicas::hosting::Hosting;
 use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{AckLevel, Command, GroupId, Incarnation, NodeId, Op, ReadLevel, Reply, ReplyBody};
+use keystead_base::types::{AckLevel, GroupId, Incarnation, NodeId, Op, ReadLevel, Reply, ReplyBody, Request};
 use keystead_meta::{MemberRow, MetaKey, Row};
 use keystead_net::peer::{AddressBook, Lane, PeerTransport};
 use serde::{Deserialize, Serialize};
@@ -71,9 +71,9 @@ where
 }
 
 fn read_of_member_row(node: NodeId) -> Forward {
-    let request = Command {
+    let request = Request {
         affinity: Some(Bytes::new()),
-        op: Op::Get { map: META_MAP.to_owned(), key: MetaKey::Member(node).to_string().into() }.into(),
+        op: Op::Get { map: META_MAP.to_owned(), key: MetaKey::Member(node).to_string().into() },
         read: ReadLevel::Linearizable,
         ack: AckLevel::MajorityFsync,
         stamp: None,

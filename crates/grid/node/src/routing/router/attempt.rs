@@ -11,7 +11,7 @@ use crate::routing::spans;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::{Backoff, lock};
-use keystead_base::types::{AckLevel, Command, GroupId, MapDescriptor, NodeId, Reply, Served};
+use keystead_base::types::{AckLevel, GroupId, MapDescriptor, NodeId, Reply, Request, Served};
 use keystead_net::peer::Lane;
 use keystead_partition::View;
 use keystead_partition::executor::{QueuedJob, ReplyTo};
@@ -106,7 +106,7 @@ impl Router {
     pub(super) async fn attempt(
         &self,
         group: GroupId,
-        request: &Command,
+        request: &Request,
         map: Option<&MapDescriptor>,
         hops: u32,
         left: Duration,
@@ -171,7 +171,7 @@ impl Router {
     }
 
     /// The error for a write that cannot be executed here because the disk is full.
-    pub(super) fn disk_full_error(&self, group: GroupId, request: &Command) -> Option<Error> {
+    pub(super) fn disk_full_error(&self, group: GroupId, request: &Request) -> Option<Error> {
         if request.op.is_read() { None } else { availability::of_log(&self.hosting, group) }
     }
 
@@ -200,7 +200,7 @@ impl Router {
     async fn execute_here(
         &self,
         hosted: &Hosted,
-        request: &Command,
+        request: &Request,
         map: Option<&MapDescriptor>,
         hops: u32,
         time: Duration,
@@ -247,7 +247,7 @@ impl Router {
         &self,
         node: NodeId,
         group: GroupId,
-        request: &Command,
+        request: &Request,
         time: Duration,
         left: Duration,
         span: &Span,
@@ -255,8 +255,7 @@ impl Router {
         self.forwarded.fetch_add(1, Ordering::Relaxed);
         let mut request = request.clone();
         request.deadline_ms = time.as_millis() as u32;
-        let reads_entries =
-            request.op.is_read() && !matches!(request.op, keystead_base::types::Operation::Repartition(_));
+        let reads_entries = request.op.is_read() && !matches!(request.op, keystead_base::types::Op::Repartition(_));
         let kind = if reads_entries && group != GroupId::META { kind::FORWARD_READ } else { kind::FORWARD };
         let payload = wire::encode(&TracedForward { request, hops: 1, traceparent: self.trace_context(node, span) })?;
         let transport = &self.hosting.parts.transport;
@@ -277,7 +276,7 @@ impl Router {
     pub(super) async fn read_here(
         &self,
         group: GroupId,
-        request: &Command,
+        request: &Request,
         map: Option<&MapDescriptor>,
         hops: u32,
     ) -> Option<Result<Reply>> {

@@ -4,7 +4,7 @@ use super::attempt::Route;
 use super::{META_MAP, Router, catch_up_request, meta_map};
 use crate::replicas::hosting::Hosted;
 use bytes::Bytes;
-use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, ReadLevel, Reply, Slot};
+use keystead_base::types::{GroupId, MapDescriptor, Op, ReadLevel, Reply, Request, Slot};
 use keystead_meta::MetaView;
 use keystead_partition::check_key;
 use std::sync::{Arc, LazyLock};
@@ -15,7 +15,7 @@ pub(crate) struct Getter<'a> {
     router: &'a Router,
     view: Arc<MetaView>,
     map: MapDescriptor,
-    request: Command,
+    request: Request,
     /// The partition of the last key, and its replica if that leads here.
     last: Option<(GroupId, Option<Arc<Hosted>>)>,
 }
@@ -30,7 +30,7 @@ impl Getter<'_> {
             Route::Here(hosted) => (group, Some(hosted)),
             Route::There(_) | Route::Nowhere => (group, None),
         });
-        if let Operation::Basic(Op::Get { key, .. }) = &mut self.request.op {
+        if let Op::Get { key, .. } = &mut self.request.op {
             key.clone_from(wanted);
         }
         hosted.as_ref()?.executor.get_now(&self.map, &self.request)
@@ -42,21 +42,21 @@ impl Router {
     pub(crate) fn getter(&self, name: String) -> Option<Getter<'_>> {
         let view = self.directory.view();
         let map = view.map(&name).filter(|map| !map.options.replicated)?.clone();
-        let request = Command::new(Op::Get { map: name, key: Bytes::new() }, Duration::ZERO);
+        let request = Request::new(Op::Get { map: name, key: Bytes::new() }, Duration::ZERO);
         Some(Getter { router: self, view, map, request, last: None })
     }
 
     /// Whether [`Router::catch_up`] is known to have nothing to wait for, because this peer leads the metadata.
     pub fn is_caught_up(&self) -> bool {
         static MAP: LazyLock<MapDescriptor> = LazyLock::new(meta_map);
-        static REQUEST: LazyLock<Command> = LazyLock::new(|| catch_up_request(Duration::ZERO));
+        static REQUEST: LazyLock<Request> = LazyLock::new(|| catch_up_request(Duration::ZERO));
         let Route::Here(hosted) = self.route(GroupId::META, 0) else { return false };
         hosted.executor.get_now(&MAP, &REQUEST).is_some_and(|reply| self.directory.reflects(reply.served.applied))
     }
 
     /// Answers a get of a key that this peer leads, or returns `None` if the request has to be routed or queued.
-    pub(crate) fn get_now(&self, request: &Command) -> Option<Reply> {
-        let Operation::Basic(Op::Get { map, key }) = &request.op else { return None };
+    pub(crate) fn get_now(&self, request: &Request) -> Option<Reply> {
+        let Op::Get { map, key } = &request.op else { return None };
         if map == META_MAP || request.read != ReadLevel::Linearizable {
             return None;
         }

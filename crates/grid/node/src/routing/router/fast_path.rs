@@ -6,7 +6,7 @@ use super::{META_MAP, Router};
 use crate::replicas::hosting::Hosted;
 use keystead_base::clock::Instant;
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{Command, GroupId, MapDescriptor, Operation, ReadLevel};
+use keystead_base::types::{GroupId, MapDescriptor, Op, ReadLevel, Request};
 use keystead_partition::check_key;
 use keystead_partition::executor::{QueuedJob, ReplyTo, StreamReply};
 use std::sync::Arc;
@@ -21,9 +21,9 @@ impl Router {
     /// Returns both if the request does not qualify; the caller then uses [`Router::execute`].
     pub fn submit_here(
         &self,
-        request: Command,
+        request: Request,
         mut reply: StreamReply,
-    ) -> std::result::Result<GroupId, Box<(Command, StreamReply)>> {
+    ) -> std::result::Result<GroupId, Box<(Request, StreamReply)>> {
         let Some((hosted, map)) = self.fast_path(&request) else { return Err(Box::new((request, reply))) };
         if request.op.is_task() {
             reply.hold(&self.streamed_tasks);
@@ -43,7 +43,7 @@ impl Router {
         Ok(hosted.group.id())
     }
 
-    fn fast_path(&self, request: &Command) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
+    fn fast_path(&self, request: &Request) -> Option<(Arc<Hosted>, Option<MapDescriptor>)> {
         let footprint = request.op.footprint();
         let is_read = footprint.is_read();
         if (is_read && request.read == ReadLevel::Local) || (!is_read && request.stamp.is_none()) {
@@ -51,9 +51,7 @@ impl Router {
         }
         let view = self.directory.view();
         let (map, key) = match (footprint.map, footprint.keys) {
-            (None, Keys::SlotOf(key)) if footprint.is_task() || matches!(request.op, Operation::Transaction(_)) => {
-                (None, key)
-            }
+            (None, Keys::SlotOf(key)) if footprint.is_task() || matches!(request.op, Op::Transaction(_)) => (None, key),
             (Some(map), Keys::One(key)) if map != META_MAP => {
                 let map = view.map(map).filter(|map| !map.options.replicated)?;
                 check_key(map, key).ok()?;

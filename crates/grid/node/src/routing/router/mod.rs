@@ -20,7 +20,7 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::RetryBudget;
 use keystead_base::types::footprint::Keys;
 use keystead_base::types::{
-    AckLevel, Command, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, Operation, ReadLevel, Reply, SlotSet,
+    AckLevel, GroupId, HybridTime, MapDescriptor, MapId, NodeId, Op, ReadLevel, Reply, Request, SlotSet,
 };
 use keystead_meta::MetaView;
 use keystead_net::peer::AddressBook;
@@ -66,10 +66,10 @@ impl Drop for InFlightGuard<'_> {
 }
 
 /// A read whose reply says how far the metadata has come.
-fn catch_up_request(within: Duration) -> Command {
-    Command {
+fn catch_up_request(within: Duration) -> Request {
+    Request {
         affinity: Some(Bytes::new()),
-        op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") }.into(),
+        op: Op::Get { map: META_MAP.to_owned(), key: Bytes::from_static(b"grid") },
         read: ReadLevel::Linearizable,
         ack: AckLevel::MajorityFsync,
         stamp: None,
@@ -157,7 +157,7 @@ impl Router {
     ///
     /// # Errors
     /// See the table of codes in `error`.
-    pub async fn execute(&self, request: Command, hops: u32) -> Result<Reply> {
+    pub async fn execute(&self, request: Request, hops: u32) -> Result<Reply> {
         if request.op.map() == Some(META_MAP) {
             return Err(Error::new(Code::InvalidName, "the internal metadata map does not accept requests"));
         }
@@ -183,7 +183,7 @@ impl Router {
     /// map.
     async fn recreated_map(
         &self,
-        request: &Command,
+        request: &Request,
         known: Option<MapId>,
         answer: &Result<Reply>,
     ) -> Result<Option<MapDescriptor>> {
@@ -195,19 +195,19 @@ impl Router {
 
     async fn execute_with(
         &self,
-        request: Command,
+        request: Request,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
     ) -> Result<Reply> {
         match (&request.op, &map) {
-            (Operation::Basic(Op::Scan { .. }), Some(map)) => {
+            (Op::Scan { .. }, Some(map)) => {
                 return self.scan(request, map.clone(), hops, expires).await;
             }
-            (Operation::Basic(Op::Clear { .. }), Some(map)) => {
+            (Op::Clear { .. }, Some(map)) => {
                 return self.clear(request, map.clone(), hops, expires).await;
             }
-            (Operation::Basic(Op::Size { slot: None, .. }), Some(map)) => {
+            (Op::Size { slot: None, .. }, Some(map)) => {
                 return self.size(request, map.clone(), hops, expires).await;
             }
             _ => {}
@@ -227,7 +227,7 @@ impl Router {
         }
     }
 
-    async fn map_of(&self, request: &Command) -> Result<Option<MapDescriptor>> {
+    async fn map_of(&self, request: &Request) -> Result<Option<MapDescriptor>> {
         let Some(name) = request.op.map() else { return Ok(None) };
         let known = || self.directory.view().map(name).cloned();
         let map = match known() {
@@ -279,7 +279,7 @@ impl Router {
     pub async fn execute_in(
         &self,
         group: GroupId,
-        mut request: Command,
+        mut request: Request,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -291,7 +291,7 @@ impl Router {
     }
 
     /// Stamps a write that could not be repeated otherwise.
-    fn ensure_stamp(&self, request: &mut Command) -> Result<Option<Stamped<'_>>> {
+    fn ensure_stamp(&self, request: &mut Request) -> Result<Option<Stamped<'_>>> {
         if request.stamp.is_some() || request.op.is_idempotent() {
             return Ok(None);
         }
@@ -364,7 +364,7 @@ pub(crate) fn map_unknown_error(name: &str, error: &Error) -> Error {
 }
 
 /// Applies the map's affinity: all keys of a replicated map are in one partition, whatever affinity the caller set.
-fn by_map(mut request: Command, map: Option<&MapDescriptor>) -> Command {
+fn by_map(mut request: Request, map: Option<&MapDescriptor>) -> Request {
     if let Some(affinity) = map.and_then(MapDescriptor::affinity) {
         request.affinity = Some(affinity);
     }

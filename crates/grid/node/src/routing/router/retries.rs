@@ -6,7 +6,7 @@ use crate::routing::availability::{self, group_name};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_base::flow::{Backoff, is_shed};
-use keystead_base::types::{Command, GroupId, MapDescriptor, Operation, ReadLevel, Reply};
+use keystead_base::types::{GroupId, MapDescriptor, Op, ReadLevel, Reply, Request};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ impl Router {
     pub(super) async fn execute_with_retries(
         &self,
         group: GroupId,
-        request: &Command,
+        request: &Request,
         map: Option<&MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -88,8 +88,7 @@ impl Router {
             let for_session_owner =
                 matches!(error.code, Code::ResendFrom | Code::SessionFull | Code::ClockAhead | Code::TaskNotCarried);
             // The leader may not know a worker's task yet, or the maps that the request names only inside.
-            let names_maps =
-                request.op.is_task() || matches!(request.op, Operation::Transaction(_) | Operation::Redis(_));
+            let names_maps = request.op.is_task() || matches!(request.op, Op::Transaction(_) | Op::Redis(_));
             let is_unknown = matches!(error.code, Code::NoSuchMap | Code::NoSuchTask) && names_maps;
             if is_unknown && !caught_up && matches!(self.route(group, tries.asked), Route::Here(_)) {
                 caught_up = true;
@@ -129,7 +128,7 @@ impl Router {
         }
     }
 
-    fn queues_to_forward(&self, group: GroupId, request: &Command) -> bool {
+    fn queues_to_forward(&self, group: GroupId, request: &Request) -> bool {
         group != GroupId::META && !request.op.finishes_other_work() && matches!(self.route(group, 0), Route::There(_))
     }
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::is_shed;
-use keystead_base::types::{Command, GroupId, MapDescriptor, Op, Operation, Reply, ReplyBody, SessionStamp};
+use keystead_base::types::{GroupId, MapDescriptor, Op, Reply, ReplyBody, Request, SessionStamp};
 use std::collections::BTreeMap;
 
 /// Maximum number of partitions that one request is split into.
@@ -16,7 +16,7 @@ const MAX_SPLIT: usize = 4096;
 type Groups = BTreeMap<GroupId, Vec<usize>>;
 
 impl Router {
-    fn groups_of(&self, request: &Command) -> Result<Groups> {
+    fn groups_of(&self, request: &Request) -> Result<Groups> {
         let view = self.directory.view();
         let group_of = |key: &Bytes| {
             let partition = view.partition_of(request.slot_of(key));
@@ -38,7 +38,7 @@ impl Router {
     /// for several partitions is atomic only within each.
     pub(crate) async fn execute_by_slot(
         &self,
-        mut request: Command,
+        mut request: Request,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -55,7 +55,7 @@ impl Router {
 
     async fn execute_split(
         &self,
-        request: Command,
+        request: Request,
         map: Option<MapDescriptor>,
         hops: u32,
         expires: Instant,
@@ -96,7 +96,7 @@ impl Router {
     /// that has a stamp's reply then has run all of the request's keys in its slots.
     async fn follow(
         &self,
-        mut request: Command,
+        mut request: Request,
         mut groups: Groups,
         map: Option<&MapDescriptor>,
         (hops, expires): (u32, Instant),
@@ -124,7 +124,7 @@ impl Router {
 
     async fn execute_parts(
         &self,
-        request: &Command,
+        request: &Request,
         groups: &Groups,
         map: Option<&MapDescriptor>,
         (hops, expires): (u32, Instant),
@@ -142,8 +142,8 @@ impl Router {
     }
 
     /// Ends a walk at its partition's last slot, so that its cursor skips no other partition.
-    fn clip(&self, request: &mut Command, group: GroupId) {
-        if let Operation::Basic(Op::Scan { until, .. } | Op::Clear { until, .. }) = &mut request.op
+    fn clip(&self, request: &mut Request, group: GroupId) {
+        if let Op::Scan { until, .. } | Op::Clear { until, .. } = &mut request.op
             && let Some(range) = group.partition().and_then(|id| self.directory.view().range_of(id))
         {
             *until = range.slots().last.min(*until);
@@ -152,13 +152,13 @@ impl Router {
 }
 
 /// A request with only the keys at these positions.
-fn part_of(request: &Command, positions: &[usize]) -> Result<Command> {
+fn part_of(request: &Request, positions: &[usize]) -> Result<Request> {
     let op = match &request.op {
-        Operation::Basic(Op::GetMany { map, keys }) => {
+        Op::GetMany { map, keys } => {
             let keys = positions.iter().filter_map(|position| keys.get(*position).cloned()).collect();
             Op::GetMany { map: map.clone(), keys }
         }
-        Operation::Basic(Op::PutMany { map, entries }) => {
+        Op::PutMany { map, entries } => {
             let entries = positions.iter().filter_map(|position| entries.get(*position).cloned()).collect();
             Op::PutMany { map: map.clone(), entries }
         }
@@ -169,7 +169,7 @@ fn part_of(request: &Command, positions: &[usize]) -> Result<Command> {
         let previous = stamp.previous.filter(|_| positions.contains(&0));
         SessionStamp { previous, ..stamp }
     });
-    Ok(Command { op: op.into(), stamp, affinity: request.affinity.clone(), ..*request })
+    Ok(Request { op, stamp, affinity: request.affinity.clone(), ..*request })
 }
 
 /// Derives the outcome of the whole request from the responses of its parts, each with the positions of its keys.

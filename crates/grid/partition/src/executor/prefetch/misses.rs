@@ -6,7 +6,7 @@
 use super::super::{BoxedJob, QueuedJob};
 use futures::future::BoxFuture;
 use keystead_base::types::footprint::Keys;
-use keystead_base::types::{Operation, SessionId, Slot};
+use keystead_base::types::{Op, SessionId, Slot};
 use std::collections::{BTreeSet, VecDeque};
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(in crate::executor) struct Misses {
 /// `None` if the command may touch any slot.
 fn slots_of(job: &QueuedJob) -> Option<impl Iterator<Item = Slot>> {
     let keys = job.request.op.footprint().keys;
-    let is_keyed = matches!(job.request.op, Operation::Basic(_))
+    let is_keyed = !matches!(job.request.op, Op::Table(_))
         && matches!(keys, Keys::One(_) | Keys::Many(_) | Keys::Entries(_) | Keys::Checked(..));
     is_keyed.then(|| keys.iter().map(|key| job.request.slot_of(key)))
 }

@@ -11,7 +11,7 @@ use super::{BoxedJob, QueuedJob};
 use crate::state::cold::Pinned;
 use bytes::Bytes;
 use futures::StreamExt;
-use keystead_base::types::{Op, Operation};
+use keystead_base::types::Op;
 use std::collections::VecDeque;
 
 impl Run {
@@ -108,7 +108,7 @@ impl Run {
     fn cold_rows_of(&self, job: &QueuedJob) -> impl Iterator<Item = (Bytes, usize)> + use<'_> {
         let rows = match (&job.map, &job.request.op) {
             (Some(map), _) => operations::rows_read(&self.view, map, &job.request),
-            (None, Operation::Basic(Op::Job { id, .. })) => vec![rows::job_row(*id)],
+            (None, Op::Job { id, .. }) => vec![rows::job_row(*id)],
             (None, _) => Vec::new(),
         };
         let applied = rows.into_iter().filter(|row| self.view.pending_number(row).is_none());

@@ -35,10 +35,10 @@ use bytes::Bytes;
 use elsewhere::{Elsewhere, Running, Uses};
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Eviction, KeyCodec, MapDescriptor, Operation, ReplyBody, Slot, redis};
+use keystead_base::types::{Eviction, KeyCodec, MapDescriptor, Op, ReplyBody, Slot, redis};
 use keystead_resp::Environment;
 use keystead_resp::limits::MAX_UNIT_BYTES;
-use keystead_resp::unit::{Answer, Unit, VERSION, VERSION_WITH_DATABASE};
+use keystead_resp::unit::{Answer, Unit, VERSION};
 use keystead_transactions::{Appended, Needs, Writes, stored};
 use pages::Paged;
 use std::borrow::Cow;
@@ -126,7 +126,7 @@ impl Run {
                 return Ok(());
             }
         };
-        let defers = matches!(&job.request.op, Operation::Redis(batch) if batch.defers());
+        let defers = matches!(&job.request.op, Op::Redis(batch) if batch.defers);
         let first = units.first().and_then(|unit| unit.slot).map_or_else(|| slot_of(&job), Slot);
         if !defers && self.direct.is_locked(first) {
             self.park(job, Needs::Slots(vec![first]));
@@ -154,29 +154,23 @@ impl Run {
 
     fn units_of<'a>(&self, job: &'a BoxedJob) -> Result<(Cow<'a, MapDescriptor>, Vec<Unit>)> {
         let invalid = || Error::new(Code::InvalidRequest, "a batch of Redis commands is malformed");
-        let (Operation::Redis(batch), Some(map)) = (&job.request.op, &job.map) else { return Err(invalid()) };
-        let (map, encoded) = match &batch.units.data[..] {
-            [VERSION, encoded @ ..] => (Cow::Borrowed(map), encoded),
-            [VERSION_WITH_DATABASE, database @ 1..redis::DATABASES, encoded @ ..] => {
-                let name = redis::map_of(*database);
+        let (Op::Redis(batch), Some(map)) = (&job.request.op, &job.map) else { return Err(invalid()) };
+        let map = match batch.database {
+            0 => Cow::Borrowed(map),
+            database @ 1..redis::DATABASES => {
+                let name = redis::map_of(database);
                 let unknown = || Error::new(Code::NoSuchMap, format!("there is no map {name:?}"));
-                (
-                    Cow::Owned(self.maps.map(&name).filter(MapDescriptor::is_redis_database).ok_or_else(unknown)?),
-                    encoded,
-                )
+                Cow::Owned(self.maps.map(&name).filter(MapDescriptor::is_redis_database).ok_or_else(unknown)?)
             }
             _ => return Err(invalid()),
         };
         self.check_not_dropped(&map)?;
-        if self.maps.active_version() < redis::FORMAT_VERSION {
-            self.maps.request_newest_version();
-            return Err(Error::new(Code::NotReady, "Redis commands need every member to run this release"));
-        }
         if map.options.replicated || map.key_codec == KeyCodec::I64 {
             let what = format!("the map {:?} is replicated or has i64 keys, so it cannot hold Redis keys", map.name);
             return Err(Error::new(Code::WrongCodec, what).remedy("export and drop that map"));
         }
-        let (mut input, mut units) = (batch.units.data.slice_ref(encoded), Vec::new());
+        let mut input = batch.units.slice_ref(batch.units.strip_prefix(&[VERSION]).ok_or_else(invalid)?);
+        let mut units = Vec::new();
         let mut repeated = keystead_resp::unit::Repeated::default();
         while !input.is_empty() {
             units.push(repeated.decode(&mut input).filter(|unit| batch.writes || !unit.writes).ok_or_else(invalid)?);
@@ -255,7 +249,7 @@ impl Run {
     }
 
     fn record_replies(&mut self, turn: &mut Turn, job: BoxedJob, replies: Vec<u8>) {
-        self.record(turn, job, Ok(ReplyBody::Task(redis::payload(replies))), Vec::new(), &[]);
+        self.record(turn, job, Ok(ReplyBody::Redis(replies.into())), Vec::new(), &[]);
     }
 
     fn coordinate_units(&mut self, job: BoxedJob, map: MapDescriptor, units: Vec<Unit>) {

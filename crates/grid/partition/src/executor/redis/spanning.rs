@@ -11,7 +11,7 @@ use crate::executor::transactions::Draft;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant, ThreadKind, Threads, run_on};
 use keystead_base::error::{Code, Result};
-use keystead_base::types::{MapDescriptor, ReplyBody, Slot, redis};
+use keystead_base::types::{MapDescriptor, ReplyBody, Slot};
 use keystead_resp::Environment;
 use keystead_resp::limits::MAX_READ_BYTES;
 use keystead_resp::unit::{Answer, Unit, VERSION, Work};
@@ -98,14 +98,14 @@ impl Pass {
         for writes in self.writes.iter_mut().rev() {
             writes.pages.retain(|(row, _)| later.insert(row.clone()));
         }
-        (ReplyBody::Task(redis::payload(self.replies)), self.writes)
+        (ReplyBody::Redis(self.replies.into()), self.writes)
     }
 }
 
 fn refusal(text: String) -> (ReplyBody, Vec<Writes>) {
     let mut replies = vec![VERSION];
     Answer::error(text).encode(&mut replies);
-    (ReplyBody::Task(redis::payload(replies)), Vec::new())
+    (ReplyBody::Redis(replies.into()), Vec::new())
 }
 
 impl Spanning {

@@ -13,7 +13,7 @@ use crate::sessions::{Admission, KeptAnswer, SessionLimits, Sessions, packed_rep
 use crate::{ReplicaState, View};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{HybridTime, Op, Operation, ReplyBody, SessionId, SessionStamp, Slot, SlotRange};
+use keystead_base::types::{HybridTime, Op, ReplyBody, SessionId, SessionStamp, Slot, SlotRange};
 
 const TABLES: &[u8] = &[0xFF, 0xFF, 24];
 const PREFIX_BYTES: usize = TABLES.len() + 8;
@@ -66,7 +66,7 @@ impl Table {
     }
 
     /// The reply to a write that has run in the ancestor, or the error for one that may have.
-    fn outcome(&self, view: &View, stamp: &SessionStamp) -> Option<Result<ReplyBody>> {
+    fn outcome(&self, view: &View, op: &Op, stamp: &SessionStamp) -> Option<Result<ReplyBody>> {
         let inner = match self.sessions.admit(stamp, self.slots.first) {
             Admission::Kept(inner) => inner,
             Admission::Ended => return Some(Err(stamps::not_admitted(stamp, self.sessions.is_settled(stamp)))),
@@ -76,7 +76,7 @@ impl Table {
         if rows::parse_packed_reply_row(&inner).is_some() {
             kept = kept.and_then(|packed| packed_replies::find(&packed, stamp.number));
         }
-        Some(kept.and_then(|kept| answers::decode(&kept).ok()).unwrap_or_else(|| Err(ran_before())))
+        Some(kept.and_then(|kept| answers::decode(&kept, op).ok()).unwrap_or_else(|| Err(ran_before())))
     }
 }
 
@@ -118,12 +118,12 @@ impl Inherited {
 
     /// Whether a write may have run in an ancestor whose table is deleted. A reply of this partition's own rules that
     /// out, except for a broadcast, which may have run here for some slots only.
-    fn may_have_forgotten(&self, op: &Operation, first_sent: HybridTime, has_reply: bool) -> bool {
-        first_sent <= self.forgotten && (!has_reply || matches!(op, Operation::Basic(Op::PartitionTask { .. })))
+    fn may_have_forgotten(&self, op: &Op, first_sent: HybridTime, has_reply: bool) -> bool {
+        first_sent <= self.forgotten && (!has_reply || matches!(op, Op::PartitionTask { .. }))
     }
 
-    fn outcome(&self, view: &View, stamp: &SessionStamp, slots: SlotRange) -> Option<Result<ReplyBody>> {
-        self.tables.iter().filter(|table| table.slots.overlaps(slots)).find_map(|table| table.outcome(view, stamp))
+    fn outcome(&self, view: &View, op: &Op, stamp: &SessionStamp, slots: SlotRange) -> Option<Result<ReplyBody>> {
+        self.tables.iter().filter(|table| table.slots.overlaps(slots)).find_map(|table| table.outcome(view, op, stamp))
     }
 }
 
@@ -144,15 +144,16 @@ impl Run {
 
     fn inherited_outcome(&self, job: &mut BoxedJob, stamp: &SessionStamp) -> Option<Result<ReplyBody>> {
         let inherited = &self.repartition.inherited;
-        let in_slot = |slot: Slot| inherited.outcome(&self.view, stamp, SlotRange::only(slot));
+        let in_slot = |slot: Slot| inherited.outcome(&self.view, &job.request.op, stamp, SlotRange::only(slot));
         let outcome = match &job.request.op {
             // The ancestor's result is for other slots than these.
-            Operation::Basic(Op::PartitionTask { slots: (first, last), .. }) => {
-                let outcome = inherited.outcome(&self.view, stamp, SlotRange { first: *first, last: *last });
+            Op::PartitionTask { slots: (first, last), .. } => {
+                let outcome =
+                    inherited.outcome(&self.view, &job.request.op, stamp, SlotRange { first: *first, last: *last });
                 outcome.map(|outcome| outcome.and_then(|_| Err(ran_before())))
             }
             // A router divides these under one stamp, so only some of a merged partition's parents may have had theirs.
-            Operation::Basic(Op::PutMany { entries, .. }) => {
+            Op::PutMany { entries, .. } => {
                 let outcomes = Vec::from_iter(entries.iter().map(|(key, _)| in_slot(job.request.slot_of(key))));
                 let failed = outcomes.iter().flatten().find(|outcome| outcome.is_err()).cloned();
                 if failed.is_some() || outcomes.iter().all(Option::is_some) {
@@ -209,7 +210,7 @@ impl Run {
 
 /// Reduces a `PutMany` to the entries without an outcome.
 fn keep_unwritten(job: &mut BoxedJob, outcomes: &[Option<Result<ReplyBody>>]) {
-    let Operation::Basic(Op::PutMany { entries, .. }) = &mut job.request.op else { return };
+    let Op::PutMany { entries, .. } = &mut job.request.op else { return };
     let mut each = outcomes.iter();
     entries.retain(|_| each.next().is_none_or(Option::is_none));
     // The predecessor is that of the first entry.
@@ -227,8 +228,8 @@ mod tests {
     fn an_old_broadcast_is_refused_although_it_has_a_reply() {
         let inherited = Inherited { forgotten: HybridTime(10), ..Inherited::default() };
         let payload = TaskPayload { codec: ValueCodec::Json, data: "null".into() };
-        let broadcast = Op::PartitionTask { name: "count".into(), slots: (Slot(0), Slot(9)), payload, id: 0 }.into();
-        let other = Op::Get { map: "m".into(), key: "k".into() }.into();
+        let broadcast = Op::PartitionTask { name: "count".into(), slots: (Slot(0), Slot(9)), payload, id: 0 };
+        let other = Op::Get { map: "m".into(), key: "k".into() };
         assert!(inherited.may_have_forgotten(&broadcast, HybridTime(10), true));
         assert!(!inherited.may_have_forgotten(&broadcast, HybridTime(11), true));
         assert!(!inherited.may_have_forgotten(&other, HybridTime(10), true));

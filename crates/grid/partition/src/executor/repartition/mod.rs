@@ -25,7 +25,7 @@ use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::table::{Action, Pushed, TableOp};
-use keystead_base::types::{Command, Op, Operation, ReplyBody, SlotRange, redis};
+use keystead_base::types::{Op, ReplyBody, Request, SlotRange};
 use keystead_raft::Leadership;
 use parent::Copy;
 use std::collections::VecDeque;
@@ -98,11 +98,11 @@ impl Repartition {
 }
 
 fn reply(content: &impl serde::Serialize) -> Result<ReplyBody> {
-    Ok(ReplyBody::Task(redis::payload(encode(content).into())))
+    Ok(ReplyBody::Step(encode(content)))
 }
 
 fn message_of(job: &BoxedJob) -> Option<Result<Message>> {
-    if let Operation::Repartition(step) = &job.request.op { Some(decode(&step.message)) } else { None }
+    if let Op::Repartition(step) = &job.request.op { Some(decode(&step.message)) } else { None }
 }
 
 fn not_in_change() -> Error {
@@ -118,8 +118,8 @@ impl Run {
     /// Refuses a request that SQL has made for a partition which this one replaces. The error is stored, so the sender
     /// may divide the request again.
     #[inline]
-    pub(super) fn check_division(&self, request: &Command) -> Result<()> {
-        let Operation::Table(TableOp { action, .. }) = &request.op else { return Ok(()) };
+    pub(super) fn check_division(&self, request: &Request) -> Result<()> {
+        let Op::Table(TableOp { action, .. }) = &request.op else { return Ok(()) };
         let own = self.repartition.is_child.then(|| self.maps.slots_of(self.group.id())).flatten();
         let fits = |own: SlotRange| match action {
             Action::Change(_, changes) => changes.iter().all(|change| own.contains(request.slot_of(&change.key))),
@@ -221,9 +221,7 @@ impl Run {
             (_, Some(Err(error))) => self.answer(Waiting { job, body: Err(error) }),
             (Standing::Filling, Some(Ok(Message::Piece(piece)))) => return self.fill(job, piece).await,
             (Standing::Sealed(seal), Some(Ok(Message::Seal(change)))) if seal == change => self.await_copy(job),
-            (Standing::Sealed(_), None)
-                if planted(Bug::ReadSealed) && matches!(job.request.op, Operation::Basic(Op::Get { .. })) =>
-            {
+            (Standing::Sealed(_), None) if planted(Bug::ReadSealed) && matches!(job.request.op, Op::Get { .. }) => {
                 let mut turn = Turn::default();
                 self.execute(&mut turn, job);
                 turn.reads.into_iter().for_each(|read| self.answer(read));

@@ -42,7 +42,7 @@ fn count(three: &Three, key: &str, session: u64, number: u64) -> oneshot::Receiv
     let map = Some(MapSpec::new("m", KeyCodec::Utf8, ValueCodec::I64).descriptor(MapId(1)));
     three
         .executor
-        .submit(Job { map, ..job(increment(key, session, number), later(), ReplyTo::Caller(sender)) })
+        .enqueue(QueuedJob { map, ..job(increment(key, session, number), later(), ReplyTo::Caller(sender)) })
         .unwrap();
     answer
 }

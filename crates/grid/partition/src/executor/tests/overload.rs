@@ -28,7 +28,7 @@ impl TaskRunner for Plodding {
 async fn ask(three: &Three, within: Duration) -> Result<oneshot::Receiver<Result<Reply>>> {
     let payload = TaskPayload { codec: ValueCodec::Json, data: "1".into() };
     let op = Op::Task { name: "t".into(), key: "k".into(), payload, id: 0 };
-    let (request, (sender, reply)) = (request(op, None).into(), oneshot::channel());
+    let (request, (sender, reply)) = (request(op, None), oneshot::channel());
     let (expires, reply_to) = (Instant::now() + within, ReplyTo::Caller(sender));
     let job = QueuedJob { request, map: None, hops: 0, expires, flown: false, has_passed: false, reply: reply_to };
     three.executor.enqueue_in_turn(job).await.map(|()| reply)

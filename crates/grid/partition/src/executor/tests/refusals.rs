@@ -56,7 +56,7 @@ async fn a_write_that_is_too_large_evicts_nothing() {
     let run = async |op| {
         let (sender, reply) = oneshot::channel();
         let job = job(request(op, None), later(), ReplyTo::Caller(sender));
-        three.executor.submit(Job { map: probe.map("m"), ..job }).unwrap();
+        three.executor.enqueue(QueuedJob { map: probe.map("m"), ..job }).unwrap();
         answer(reply).await.map(|reply| reply.body).map_err(|error| error.code)
     };
     let put = |key: &'static str, bytes| {

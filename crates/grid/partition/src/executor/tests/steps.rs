@@ -5,7 +5,7 @@ use crate::repartition::{Courier, Message, Part, Plan, encode};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{Command, Operation, PartitionId, Slot, SlotRange, StoredValue, slot_of};
+use keystead_base::types::{Op, PartitionId, Request, Slot, SlotRange, StoredValue, slot_of};
 
 /// Writes an entry, and too many rows to share a log entry with another step.
 fn large_step(map: MapDescriptor, key: &'static str) -> Commit {
@@ -77,8 +77,8 @@ async fn large_steps_wait_until_a_copy_advances_or_ends() {
     let part = |id| vec![Part { id: PartitionId(id), slots: SlotRange::ALL }];
     let order_copy = async |change| {
         let message = encode(&Message::Copy(Plan { change, parents: part(0), children: part(1) }));
-        let order = Operation::Repartition(Step { slot: Slot(0), is_read: true, is_once: false, message });
-        let (request, (sender, reply)) = (Command::new(order, TIMEOUT), oneshot::channel());
+        let order = Op::Repartition(Step { slot: Slot(0), is_read: true, is_once: false, message });
+        let (request, (sender, reply)) = (Request::new(order, TIMEOUT), oneshot::channel());
         let job = QueuedJob {
             request,
             map: None,

@@ -2,7 +2,7 @@
 
 use super::*;
 use keystead_base::types::SlotRange;
-use keystead_base::types::{Command, Operation, RunId, Slot, StoredValue};
+use keystead_base::types::{Op, Request, RunId, Slot, StoredValue};
 use keystead_transactions::snapshots::Order;
 use keystead_transactions::tables::{Check, Parts, Seen, Share, Verdict as Checked};
 use keystead_transactions::{ClaimId, Finish, Granted, Lock, Mark, Message, Named, Writes, decode};
@@ -11,7 +11,7 @@ use keystead_transactions::{ClaimId, Finish, Granted, Lock, Mark, Message, Named
 const CLAIM: ClaimId = ClaimId { home: Slot(0), run: RunId(7), number: 1 };
 
 fn send(three: &Three, message: Message) -> oneshot::Receiver<Result<Reply>> {
-    let (request, (sender, answer)) = (Command::new(Operation::Step(message.to(Slot(0))), TIMEOUT), oneshot::channel());
+    let (request, (sender, answer)) = (Request::new(Op::Step(message.to(Slot(0))), TIMEOUT), oneshot::channel());
     let job = QueuedJob {
         request,
         map: None,
@@ -26,8 +26,8 @@ fn send(three: &Three, message: Message) -> oneshot::Receiver<Result<Reply>> {
 }
 
 async fn call<T: serde::de::DeserializeOwned>(three: &Three, message: Message) -> Result<T> {
-    let ReplyBody::Task(said) = answer(send(three, message)).await?.body else { panic!("a step's reply") };
-    decode(&said.data)
+    let ReplyBody::Step(said) = answer(send(three, message)).await?.body else { panic!("a step's reply") };
+    decode(&said)
 }
 
 /// The claim may be its successor's, who may have committed it.

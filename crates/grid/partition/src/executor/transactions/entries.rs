@@ -12,7 +12,7 @@ use crate::state::expiry::expires_at;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::{Action, Item, Outcome, Task, Transaction};
-use keystead_base::types::{Condition, Eviction, MapDescriptor, MapId, Operation, ReplyBody, StoredValue};
+use keystead_base::types::{Condition, Eviction, MapDescriptor, MapId, Op, ReplyBody, StoredValue};
 use keystead_base::types::{affinity_of, slot_of};
 use keystead_transactions::{Attempt, Writes, stored};
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ impl Plan {
         {
             let present = get(row)?;
             if !holds(&item.condition, present.as_ref()) {
-                return Ok(Some(Outcome::Refused(at, present).into_reply()));
+                return Ok(Some(ReplyBody::Transaction(Outcome::Refused(at, present))));
             }
         }
         Ok(None)
@@ -91,7 +91,8 @@ impl Plan {
             let what = format!("the transaction writes {bytes} bytes; the limit is {}", self.limit);
             return Err(Error::new(Code::TooLarge, what).remedy("divide it into several transactions"));
         }
-        Ok((Outcome::Committed(results).into_reply(), Writes { entries: Vec::from_iter(written), ..Writes::default() }))
+        let writes = Writes { entries: Vec::from_iter(written), ..Writes::default() };
+        Ok((ReplyBody::Transaction(Outcome::Committed(results)), writes))
     }
 
     pub(super) async fn run(&self, attempt: &mut Attempt) -> Result<(ReplyBody, Vec<Writes>)> {
@@ -105,7 +106,7 @@ impl Plan {
 
 impl Run {
     pub(in crate::executor) fn execute_transaction(&mut self, turn: &mut Turn, job: BoxedJob) {
-        let Operation::Transaction(transaction) = &job.request.op else { return };
+        let Op::Transaction(transaction) = &job.request.op else { return };
         let (plan, own) =
             match self.plan(transaction, job.request.affinity.is_some()).and_then(|plan| Ok((plan, self.own_slots()?)))
             {

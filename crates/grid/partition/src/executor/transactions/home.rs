@@ -6,7 +6,7 @@ use super::task::TaskPlan;
 use crate::entry::RowWrite;
 use crate::executor::redis::Spanning;
 use crate::executor::run::{Run, Waiting};
-use crate::executor::tasks::{TaskGroup, cancelled};
+use crate::executor::tasks::TaskGroup;
 use crate::executor::turn::{Turn, slot_of};
 use crate::executor::{BoxedJob, answers};
 use crate::state::expiry::is_expired;
@@ -142,8 +142,6 @@ impl Run {
         let job = job.and_then(|job| self.admit(turn, &TaskGroup::default(), job));
         if let Err(error) = self.check_time(time) {
             (reply, time) = (Err(error), HybridTime::default());
-        } else if job.as_ref().is_some_and(|job| self.is_cancelled(job)) {
-            reply = Err(cancelled("while it ran; its writes are undone"));
         }
         self.advance_time(time);
         let commits = job.is_some() && reply.is_ok();

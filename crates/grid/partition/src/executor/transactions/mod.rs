@@ -30,7 +30,7 @@ use keystead_base::planted::{Bug, planted};
 use keystead_base::types::footprint::Keys;
 use keystead_base::types::table::{Action, TableOp};
 use keystead_base::types::transaction::Step;
-use keystead_base::types::{Command, Op, Operation, ReplyBody, RunId, SessionId, Slot, redis};
+use keystead_base::types::{Op, ReplyBody, RunId, SessionId};
 use keystead_transactions::limits::{ASK_AFTER, STUCK_AFTER};
 use keystead_transactions::{Background, ClaimId, Held, Home, Links, Locks, Message, Needs, ask, decode, stored};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -163,24 +163,18 @@ impl Transactions {
     }
 }
 
-/// A barrier that only proves that the partition has a quorum, and so waits for no lock. It is marked by an affinity,
-/// which older peers ignore.
-pub fn quorum_probe(slot: Slot, within: Duration) -> Command {
-    Command { affinity: Some(Bytes::new()), ..Command::barrier(slot, within) }
-}
-
 /// The slots that must be free for a command. Redis commands and transactions find theirs as they run.
 fn needs_of(job: &QueuedJob) -> Option<Needs> {
     let slots =
         |keys: &mut dyn Iterator<Item = &Bytes>| Needs::Slots(keys.map(|key| job.request.slot_of(key)).collect());
     match &job.request.op {
         op if op.is_read() && planted(Bug::ReadThroughLock) => None,
-        Operation::Redis(_) | Operation::Transaction(_) | Operation::Step(_) | Operation::Repartition(_) => None,
-        Operation::Basic(Op::Barrier { .. }) if job.request.affinity.is_some() => None,
+        Op::Redis(_) | Op::Transaction(_) | Op::Step(_) | Op::Repartition(_) => None,
+        Op::QuorumProbe { .. } => None,
         // These touch no entry, or only those of a map that has been dropped.
-        Operation::Basic(Op::Job { .. } | Op::Forget { .. }) => None,
-        Operation::Table(TableOp { action: Action::Reserve(..), .. }) => None,
-        Operation::Table(TableOp { action: Action::Change(_, changes), .. }) => {
+        Op::Job { .. } | Op::Forget { .. } => None,
+        Op::Table(TableOp { action: Action::Reserve(..), .. }) => None,
+        Op::Table(TableOp { action: Action::Change(_, changes), .. }) => {
             Some(slots(&mut changes.iter().map(|change| &change.key)))
         }
         op => match op.footprint().keys {
@@ -191,7 +185,7 @@ fn needs_of(job: &QueuedJob) -> Option<Needs> {
 }
 
 fn step_reply(content: &impl serde::Serialize) -> Result<ReplyBody> {
-    Ok(ReplyBody::Task(redis::payload(keystead_transactions::encode(content).into())))
+    Ok(ReplyBody::Step(keystead_transactions::encode(content)))
 }
 
 impl Run {
@@ -218,7 +212,7 @@ impl Run {
     #[inline]
     pub(super) fn unless_locked(&mut self, job: BoxedJob) -> Option<BoxedJob> {
         let Transactions { locks, stamps, waiting_stamps, snapshots, .. } = &self.transactions;
-        if snapshots.is_holding() && !matches!(job.request.op, Operation::Step(Step { is_read: true, .. })) {
+        if snapshots.is_holding() && !matches!(job.request.op, Op::Step(Step { is_read: true, .. })) {
             self.park(job, Needs::Slots(Vec::new()));
             return None;
         } else if locks.is_empty() && stamps.is_empty() {
@@ -305,7 +299,7 @@ impl Run {
 
     /// Executes a message of the commit protocol.
     pub(super) fn execute_step(&mut self, turn: &mut Turn, job: BoxedJob) {
-        let Operation::Step(step) = &job.request.op else { return };
+        let Op::Step(step) = &job.request.op else { return };
         match decode(&step.message) {
             Ok(Message::Lock(lock)) => self.lock(turn, job, lock),
             Ok(Message::Read(read)) => self.read_unlocked(turn, job, read),

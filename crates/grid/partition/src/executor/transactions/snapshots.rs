@@ -10,7 +10,7 @@ use bytes::Bytes;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
-use keystead_base::types::{Command, ReplyBody};
+use keystead_base::types::{ReplyBody, Request};
 use keystead_transactions::limits::{HOLD, MAX_SNAPSHOT_BYTES, MAX_SNAPSHOTS, SNAPSHOT_LEASE};
 use keystead_transactions::snapshots::{Order, Saved, lost};
 use keystead_transactions::{ClaimId, Look, Mark, Named, Needs};
@@ -234,7 +234,7 @@ impl Run {
             None => (self.transactions.marks.mark(), &self.view),
         };
         let reply = read.0.map(|(map, op)| {
-            operations::read(view, &map, &Command { affinity: map.affinity(), ..Command::new(op, Duration::ZERO) })
+            operations::read(view, &map, &Request { affinity: map.affinity(), ..Request::new(op, Duration::ZERO) })
         });
         Ok((Mark { run: self.run, number }, Named(reply.transpose()?)))
     }

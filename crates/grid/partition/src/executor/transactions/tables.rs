@@ -13,7 +13,7 @@ use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::table::{Action, Change, TableOp, appended_key};
-use keystead_base::types::{Command, Condition, MapDescriptor, MapId, Operation, StoredValue, Value};
+use keystead_base::types::{Condition, MapDescriptor, MapId, Op, Request, StoredValue, Value};
 use keystead_index::IRREGULAR;
 use keystead_transactions::limits::{MAX_RESERVED_BYTES, STAGED_FOR};
 use keystead_transactions::tables::{Check, Commit, Outcome, Part, Parts, Rows, Seen, Verdict, slot_in};
@@ -240,8 +240,8 @@ impl Run {
             let is_dropped = self.dropped.contains(&map.id);
             for run in appended.chunk_by(|one, other| one.0 == other.0).filter(|_| !is_dropped) {
                 let action = Action::Append(run[0].0.clone(), run.iter().map(|(_, value)| value.clone()).collect());
-                let op = Operation::Table(TableOp { map: map.name.clone(), action });
-                let request = Command { affinity: map.affinity(), ..Command::new(op, Duration::ZERO) };
+                let op = Op::Table(TableOp { map: map.name.clone(), action });
+                let request = Request { affinity: map.affinity(), ..Request::new(op, Duration::ZERO) };
                 let writes = operations::execute(&self.view, &map, &request, &mut self.revision)?.writes;
                 writes.into_iter().for_each(|write| self.put(turn, write));
             }

@@ -114,7 +114,7 @@ impl TaskPlan {
             attempt.fetch(Vec::from_iter(writes.entries.iter().map(|(row, _)| row.clone()))).await?;
             let mut draft = Draft::new(attempt.fetched());
             draft.add(writes)?;
-            return Ok((Outcome::Answered(answer).into_reply(), draft.writes));
+            return Ok((ReplyBody::Transaction(Outcome::Answered(answer)), draft.writes));
         }
     }
 }

@@ -6,8 +6,8 @@ use super::*;
 use keystead_api::testing::World;
 use proptest::prelude::*;
 
-fn execute(world: &World, command: &Command) -> Result<ReplyBody> {
-    world.execute(&command.clone().into_request().expect("a basic operation"))
+fn execute(world: &World, command: &Request) -> Result<ReplyBody> {
+    world.execute(command)
 }
 
 /// Runs one random history and returns the number of executed writes. `impatient`: some calls have short deadlines, and
@@ -18,9 +18,9 @@ fn history(seed: u64, impatient: bool) -> usize {
     let mut core = core(dice.clone(), now);
     let world = World::new();
     let (mut leader, mut term) = ("a", 1);
-    let mut in_flight: Vec<(LaneKey, u64, u64, Command)> = Vec::new();
+    let mut in_flight: Vec<(LaneKey, u64, u64, Request)> = Vec::new();
     let mut back: Vec<(LaneKey, u64, Result<Reply>)> = Vec::new();
-    let mut late: Vec<Command> = Vec::new();
+    let mut late: Vec<Request> = Vec::new();
     let (mut answered, mut submitted, mut ok) = (0, 0, 0);
     // Long enough for the longest attempt with a lost reply to time out and be retried.
     for step in 0..6000u64 {

@@ -119,7 +119,7 @@ async fn writes_behind_a_refused_one_are_resent_without_it() {
     sent[..2].iter().for_each(|(lane, wire_id, _)| core.on_reply(lane, *wire_id, Err(shed()), now));
     assert!(sends(&mut core).is_empty(), "more refusals may be on their way");
     core.tick(now + ms(50));
-    let chain = |(_, _, request): (_, _, Command)| (number(&request), request.stamp.unwrap().previous);
+    let chain = |(_, _, request): (_, _, Request)| (number(&request), request.stamp.unwrap().previous);
     let (third, fourth) = (number(&sent[2].2), number(&sent[3].2));
     assert_eq!(Vec::from_iter(sends(&mut core).into_iter().map(chain)), [(third, None), (fourth, Some(third))]);
 }

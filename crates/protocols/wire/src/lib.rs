@@ -69,7 +69,7 @@ pub use scans::clear_reply;
 pub use scans::scan_reply;
 pub use scans::size_reply;
 pub use scans::transact_reply;
-pub use sql::{sql_row_count, sql_warnings, subscribe_statement};
+pub use sql::subscribe_statement;
 pub use stamper::{Stamped, Stamper};
 pub use transactions::{
     commit_from_wire, commit_reply, commit_to_wire, transaction_reply_from_wire, transaction_reply_to_wire,

@@ -1,8 +1,8 @@
 //! The services `Sql` and `Tables`: they pass scripts and rows to the SQL engine, and its replies back.
 
 use crate::{coded, sql_caller};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use grid_proto::keystead::v1::{self, sql_reply::Part};
 use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
@@ -65,9 +65,23 @@ impl v1::sql_server::Sql for SqlEdge {
     type ExecuteStream = BoxStream<'static, Result<v1::SqlReply, Status>>;
 
     async fn execute(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::ExecuteStream>, Status> {
+        // Outdated clients send an empty script in place of `Ping`. They would miss every row count and warning.
+        if request.get_ref().script.is_empty() {
+            let error = Error::new(Code::InvalidRequest, "the script has no statement")
+                .remedy("pass one; if you did, upgrade the client to the peers' release");
+            return Err(wire::status(&error));
+        }
         let replies = self.start(request).await.map_err(|error| wire::status(&error))?;
         let to_wire = |reply: session::Result<Reply>| reply.map(to_wire).map_err(|error| wire::status(&coded(error)));
         Ok(Response::new(replies.map(to_wire).boxed()))
+    }
+
+    async fn ping(&self, request: Request<v1::SqlPingRequest>) -> Result<Response<v1::SqlPingReply>, Status> {
+        // A script without statements meets the same checks and limits as any other.
+        let mut replies =
+            self.start(request.map(|_| v1::SqlRequest::default())).await.map_err(|error| wire::status(&error))?;
+        replies.try_next().await.map_err(|error| wire::status(&coded(error)))?;
+        Ok(Response::new(v1::SqlPingReply {}))
     }
 }
 
@@ -85,6 +99,8 @@ fn to_wire(reply: Reply) -> v1::SqlReply {
             job: start.job,
             session: start.session,
             last: start.is_last,
+            warnings: start.warnings,
+            row_count: start.row_count,
         }),
         // The protocol numbers changes as the engine does.
         Reply::Rows(rows) => Part::Rows(v1::SqlRows {

@@ -169,7 +169,8 @@ fn expectations(method: &str, user: &str) -> Vec<(Serves, Vec<u8>)> {
             one(Serves::UsersWithAGrant, message!(SqlRequest { script: "SHOW TABLES" }))
         }
         "Tables/Push" if cfg!(feature = "sql") => one(MAP_WRITE, message!(PushRowsRequest { table: "m" })),
-        "Sql/Execute" | "Tables/Push" => one(Serves::AllUsers, Vec::new()),
+        "Sql/Ping" if cfg!(feature = "sql") => one(Serves::UsersWithAGrant, Vec::new()),
+        "Sql/Execute" | "Sql/Ping" | "Tables/Push" => one(Serves::AllUsers, Vec::new()),
 
         "Access/CreateUser" | "Access/ListUsers" | "Access/DeleteUser" | "Access/ChangeGrants" => {
             one(ADMIN, Vec::new())

@@ -76,14 +76,8 @@ class SqlSession:
             raise
 
     async def _probe(self, address: str, seconds: float) -> str:
-        """Sends an empty script, because a connection to a dead peer looks open until it is used."""
-        stream = self._transport.channels.open(address, "Sql/Execute", pb.SqlRequest(), pb.SqlReply)
-        try:
-            await stream.receive(seconds)
-        except TimeoutError:
-            raise lost("no answer in time", address) from None
-        finally:
-            stream.cancel()
+        """A connection to a dead peer looks open until it is used."""
+        await self._transport.channels.call(address, "Sql/Ping", pb.SqlPingRequest(), pb.SqlPingReply, seconds)
         return address
 
 
@@ -110,9 +104,8 @@ class SqlResult:
         self.tag: str = start.tag
         self.columns: list[Column] = [Column(column.name, column.type) for column in start.columns]
         self.job: str | None = start.job if start.HasField("job") else None
-        session = json.loads(start.session or "{}")
-        self.warnings: list[str] = session.get("warnings", [])
-        self.row_count: int | None = session.get("row_count")
+        self.warnings: list[str] = list(start.warnings)
+        self.row_count: int | None = start.row_count if start.HasField("row_count") else None
         self.is_updating: bool = start.updating
         self.is_bounded: bool = start.bounded
         self.has_ended: bool = False

@@ -92,7 +92,7 @@ fn rule(path: &str) -> Option<(Rule, &'static str)> {
         "Apps/Remove" => (Grid(Admin), "app.remove"),
         "Apps/List" => (Grid(Read), "app.list"),
 
-        "Sql/Execute" => (Named, "sql"),
+        "Sql/Execute" | "Sql/Ping" => (Named, "sql"),
         "Tables/Push" => (Named, "table.push"),
 
         "Access/WhoAmI" => (Login, "user.whoami"),

@@ -83,8 +83,7 @@ impl Line {
     fn of(reply: Option<v1::SqlReply>, as_text: bool) -> Self {
         match reply.map(|reply| reply.part) {
             Some(Some(Part::Start(start))) => {
-                let (warnings, row_count) = (wire::sql_warnings(&start), wire::sql_row_count(&start));
-                let v1::SqlStart { tag, columns, updating, bounded, job, session, last } = start;
+                let v1::SqlStart { tag, columns, updating, bounded, job, session, last, warnings, row_count } = start;
                 let columns = columns.iter().map(|each| json!({ "name": each.name, "type": each.r#type })).collect();
                 Line::Start { tag, columns, updating, bounded, job, session, last, warnings, row_count }
             }
@@ -119,6 +118,8 @@ pub(super) fn require_sql() -> Result<(), Error> {
 pub(super) async fn run(call: &Call) -> Reply {
     let Script { script, parameters, session, as_text } = call.json()?;
     require_sql()?;
+    // `Sql.Execute` refuses an empty script, which here has no statements like any other blank one.
+    let script = if script.is_empty() { " ".to_owned() } else { script };
     let parameters_json = parameters.iter().map(|json| json.get().to_owned()).collect();
     let request = v1::SqlRequest { script, parameters_json, session: session.unwrap_or_default() };
     let mut replies = call.sql().execute(call.request(request)).await?.into_inner();

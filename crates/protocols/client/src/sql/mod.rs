@@ -64,6 +64,9 @@ impl SqlSession {
     /// # Errors
     /// As [`SqlSession::execute`].
     pub async fn script(&self, script: &str, parameters: &[serde_json::Value]) -> Result<Option<SqlResult>> {
+        if script.is_empty() {
+            return Ok(None);
+        }
         let request = v1::SqlRequest {
             script: script.to_owned(),
             parameters_json: parameters.iter().map(ToString::to_string).collect(),
@@ -77,14 +80,15 @@ impl SqlSession {
         let (config, peers) = (&self.client.shared.config, &*self.client.shared.peers);
         let policy =
             Policy::probe(Instant::now() + config.deadline, Order::Turns, Timeout::Fixed(config.attempt_timeout));
-        // A connection to a dead peer looks open until it is used, so an empty script goes first.
+        // A connection to a dead peer looks open until it is used, so a ping goes first.
         let probed = peers.call(policy, move |Turn { peer, .. }| async move {
             let mut stub = peers.sql(&peer).await.map_err(Failure::unsent)?;
-            match stub.execute(v1::SqlRequest::default()).await {
+            match stub.ping(v1::SqlPingRequest {}).await {
                 Ok(_) => Ok(stub),
                 Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    let error = Error::new(Code::ProtocolMismatch, "the peer runs a Keystead without SQL").at(&*peer);
-                    Err(Failure::unsupported(error.remedy("upgrade every peer, and build it with the feature sql")))
+                    let error =
+                        Error::new(Code::ProtocolMismatch, "the peer does not offer SQL to this client").at(&*peer);
+                    Err(Failure::unsupported(error.remedy("run the same release on both, built with the feature sql")))
                 }
                 Err(status) => Err(Failure::sent(error_of(&status))),
             }

@@ -26,8 +26,6 @@ pub struct SqlResult {
     replies: Box<Streaming<v1::SqlReply>>,
     start: v1::SqlStart,
     columns: Arc<[SqlColumn]>,
-    warnings: Vec<String>,
-    row_count: Option<u64>,
     has_ended: bool,
 }
 
@@ -55,14 +53,12 @@ impl SqlResult {
     ) -> Result<Option<Self>> {
         let mut replies = replies.into();
         let Some(Part::Start(mut start)) = next_part(&mut replies).await? else { return Ok(None) };
-        let warnings = keystead_wire::sql_warnings(&start);
-        let row_count = keystead_wire::sql_row_count(&start);
         if let Some(state) = start.session.take() {
             *session.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
         }
         let columns =
             start.columns.drain(..).map(|column| SqlColumn { name: column.name, ty: column.r#type }).collect();
-        Ok(Some(SqlResult { session, replies, start, columns, warnings, row_count, has_ended: false }))
+        Ok(Some(SqlResult { session, replies, start, columns, has_ended: false }))
     }
 
     /// The kind of statement, such as `SELECT` or `CREATE TABLE`.
@@ -92,12 +88,12 @@ impl SqlResult {
 
     /// The rows that an `INSERT`, `UPDATE` or `DELETE` has written; `None` for a job.
     pub fn row_count(&self) -> Option<u64> {
-        self.row_count
+        self.start.row_count
     }
 
     /// What the user should know about the result, such as that a view is no longer updated.
     pub fn warnings(&self) -> &[String] {
-        &self.warnings
+        &self.start.warnings
     }
 
     pub(super) fn is_last(&self) -> bool {

@@ -79,6 +79,19 @@ pub enum Reply {
     End,
 }
 
+/// Bytes of the warnings of one statement.
+const MAX_WARNING_BYTES: usize = 256 << 10;
+
+/// The first warnings, as many as fit into a reply.
+fn bounded(mut warnings: Vec<String>) -> Vec<String> {
+    let mut bytes = 0;
+    warnings.retain(|warning| {
+        bytes += warning.len();
+        bytes <= MAX_WARNING_BYTES
+    });
+    warnings
+}
+
 /// What a statement did, and what its result is like.
 #[derive(Clone, Debug)]
 pub struct Start {
@@ -92,8 +105,12 @@ pub struct Start {
     pub is_bounded: bool,
     /// The pipeline that the statement launched and left running.
     pub job: Option<String>,
-    /// The session after the statement, if the statement changed it, or has `warnings` or a `row_count`, which are members of it.
+    /// The session after the statement, if the statement changed it.
     pub session: Option<String>,
+    /// What the user should know about the result.
+    pub warnings: Vec<String>,
+    /// The rows that the statement has written, unless it is a job.
+    pub row_count: Option<u64>,
     /// Whether it is the script's last statement.
     pub is_last: bool,
 }
@@ -263,9 +280,9 @@ async fn run_script(shared: Arc<Shared>, request: Request, replies: &mpsc::Sende
             is_updating: outcome.rows.as_ref().is_some_and(|rows| rows.is_updating),
             is_bounded: outcome.rows.as_ref().is_none_or(|rows| rows.is_bounded),
             job: outcome.job,
-            session: (session.state != known || !outcome.warnings.is_empty() || outcome.count.is_some())
-                .then(|| session.state.encode_with(&outcome.warnings, outcome.count))
-                .transpose()?,
+            session: (session.state != known).then(|| session.state.encode()).transpose()?,
+            warnings: bounded(outcome.warnings),
+            row_count: outcome.count,
             is_last: at + 1 == templates.len(),
         };
         if start.session.is_some() {

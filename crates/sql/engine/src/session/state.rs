@@ -65,24 +65,6 @@ impl State {
         })
     }
 
-    /// As [`State::encode`], with as many of a statement's warnings as fit. [`State::decode`] ignores them.
-    pub(super) fn encode_with(&self, warnings: &[String], row_count: Option<u64>) -> Result<String> {
-        #[derive(Serialize)]
-        struct Warned<'a> {
-            #[serde(flatten)]
-            state: &'a State,
-            warnings: &'a [String],
-            #[serde(skip_serializing_if = "Option::is_none")]
-            row_count: Option<u64>,
-        }
-        let counts = std::iter::successors(Some(warnings.len()), |count| Some(count / 2))
-            .take_while(|it| *it > 0)
-            .chain(row_count.map(|_| 0));
-        let mut texts = counts
-            .flat_map(|count| serde_json::to_string(&Warned { state: self, warnings: &warnings[..count], row_count }));
-        texts.find(|text| text.len() <= MAX_BYTES).map_or_else(|| self.encode(), Ok)
-    }
-
     /// Applies a change unless the result could not be carried to the next call.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut State)) -> Result<()> {
         let mut changed = self.clone();

@@ -14,9 +14,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalLong;
-import java.util.stream.StreamSupport;
-import tools.jackson.databind.JsonNode;
-import tools.jackson.databind.node.JsonNodeFactory;
 
 /**
  * The rows of a statement as they arrive. One thread reads them, once. Any thread may close the result, which cancels
@@ -26,7 +23,6 @@ public final class SqlResult implements Iterable<Row>, AutoCloseable {
     private final Replies<SqlReply> replies;
     private final SqlStart start;
     private final List<Column> columns;
-    private final JsonNode session;
     private final Deque<SqlRow> rows = new ArrayDeque<>();
     private boolean isConsumed;
     private volatile boolean ended;
@@ -36,8 +32,6 @@ public final class SqlResult implements Iterable<Row>, AutoCloseable {
         this.replies = replies;
         this.start = start;
         this.columns = SqlValues.columns(start);
-        this.session = start.getSession().isEmpty()
-                ? JsonNodeFactory.instance.objectNode() : Json.decode(start.getSessionBytes(), JsonNode.class);
         if (columns.isEmpty()) {
             fill(Deadline.never());
         }
@@ -60,13 +54,12 @@ public final class SqlResult implements Iterable<Row>, AutoCloseable {
 
     /** The rows that an INSERT, UPDATE or DELETE has written; empty for a job. */
     public OptionalLong rowCount() {
-        JsonNode count = session.path("row_count");
-        return count.isNumber() ? OptionalLong.of(count.longValue()) : OptionalLong.empty();
+        return start.hasRowCount() ? OptionalLong.of(start.getRowCount()) : OptionalLong.empty();
     }
 
     /** What the user should know about the result, such as that a view is no longer updated. */
     public List<String> warnings() {
-        return StreamSupport.stream(session.path("warnings").spliterator(), false).map(JsonNode::asString).toList();
+        return List.copyOf(start.getWarningsList());
     }
 
     /** Whether rows can be retracted; see {@link Row#kind}. */

@@ -1,6 +1,7 @@
 package io.keystead;
 
 import io.keystead.v1.SqlGrpc;
+import io.keystead.v1.SqlPingRequest;
 import io.keystead.v1.SqlReply;
 import io.keystead.v1.SqlRequest;
 
@@ -56,12 +57,9 @@ public final class SqlSession {
         return error;
     }
 
-    /** Sends an empty script, because a connection to a dead peer looks open until it is used. */
+    /** A connection to a dead peer looks open until it is used. */
     private String probe(String address, int millis) throws Failure {
-        var empty = SqlRequest.getDefaultInstance();
-        try (var replies = transport.channels().open(address, SqlGrpc.getExecuteMethod(), empty)) {
-            replies.next(Deadline.in(millis));
-            return address;
-        }
+        transport.channels().call(address, SqlGrpc.getPingMethod(), SqlPingRequest.getDefaultInstance(), millis);
+        return address;
     }
 }

@@ -262,7 +262,11 @@ fn compute_request() {
 #[test]
 fn watch_request() {
     use v1::watch_request::Keys;
-    let token = WatchToken { map: MapId(3), positions: [(PartitionId(1), Position::Live { revision: 9 })].into() };
+    let token = WatchToken {
+        map: MapId(3),
+        positions: [(PartitionId(1), Position::Live { revision: 9 })].into(),
+        origin: None,
+    };
     let request = |keys, token| v1::WatchRequest { map: "m".to_owned(), keys, affinity: None, token, snapshot: true };
     let seeds = [
         request(Some(Keys::Prefix("p".into())), None),

@@ -148,7 +148,11 @@ mod tests {
 
     #[test]
     fn requests_and_messages_round_trip() {
-        let token = WatchToken { map: MapId(3), positions: [(PartitionId(1), Position::Live { revision: 9 })].into() };
+        let token = WatchToken {
+            map: MapId(3),
+            positions: [(PartitionId(1), Position::Live { revision: 9 })].into(),
+            origin: None,
+        };
         for (keys, start, resnapshot) in [
             (WatchKeys::All, WatchStart::Now, false),
             (WatchKeys::Prefix(Bytes::from_static(b"p")), WatchStart::Snapshot, true),

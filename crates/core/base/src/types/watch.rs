@@ -145,6 +145,8 @@ pub struct WatchToken {
     pub map: MapId,
     /// Per partition.
     pub positions: BTreeMap<PartitionId, Position>,
+    /// Set in a bound token.
+    pub origin: Option<Origin>,
 }
 
 const VERSION: u8 = 1;
@@ -157,7 +159,6 @@ const ORIGIN: [PartitionId; 3] = [PartitionId(u32::MAX - 2), PartitionId(u32::MA
 /// The peer that issued a token, and how far its log was. Revisions repeat after a restore and in other grids; this
 /// does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Origin {
     pub node: NodeId,
     pub incarnation: Incarnation,
@@ -203,6 +204,25 @@ fn take_position(input: &mut Bytes) -> Option<Position> {
     })
 }
 
+impl Origin {
+    fn to_positions(self) -> [(PartitionId, Position); 3] {
+        let numbers = [self.node.0, self.incarnation.0, self.log_position];
+        std::array::from_fn(|at| (ORIGIN[at], Position::Live { revision: numbers[at] }))
+    }
+
+    /// Removes an origin from the positions of an encoded token.
+    fn take_from(positions: &mut BTreeMap<PartitionId, Position>) -> Option<Origin> {
+        let [node, incarnation, log_position] = ORIGIN.map(|field| match positions.get(&field) {
+            Some(Position::Live { revision }) => Some(*revision),
+            _ => None,
+        });
+        let origin =
+            Origin { node: NodeId(node?), incarnation: Incarnation(incarnation?), log_position: log_position? };
+        positions.retain(|partition, _| !ORIGIN.contains(partition));
+        Some(origin)
+    }
+}
+
 impl WatchToken {
     /// Whether all snapshots are complete.
     pub fn is_live(&self) -> bool {
@@ -217,26 +237,16 @@ impl WatchToken {
         }
     }
 
-    #[doc(hidden)]
-    pub fn origin(&self) -> Option<Origin> {
-        let [node, incarnation, log_position] = ORIGIN.map(|field| self.revision(field));
-        Some(Origin { node: NodeId(node?), incarnation: Incarnation(incarnation?), log_position: log_position? })
-    }
-
-    #[doc(hidden)]
-    pub fn set_origin(&mut self, origin: Origin) {
-        let fields = [origin.node.0, origin.incarnation.0, origin.log_position];
-        self.positions.extend(ORIGIN.into_iter().zip(fields.map(|revision| Position::Live { revision })));
-    }
-
     /// version (1) | map | count | per partition, ascending: number | 0 for now, 1 for the beginning, 2 and revision,
     /// length and row for a scan in progress, or 3 and revision. Numbers are LEB128 varints.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(8 + self.positions.len() * 8);
         out.put_u8(VERSION);
         put_number(&mut out, u64::from(self.map.0));
-        put_number(&mut out, self.positions.len() as u64);
-        for (partition, position) in &self.positions {
+        let origin = self.origin.map(Origin::to_positions);
+        let origin = origin.as_slice().as_flattened();
+        put_number(&mut out, (self.positions.len() + origin.len()) as u64);
+        for (partition, position) in self.positions.iter().chain(origin.iter().map(|(field, number)| (field, number))) {
             put_number(&mut out, u64::from(partition.0));
             match position {
                 Position::Now => out.put_u8(0),
@@ -275,7 +285,8 @@ impl WatchToken {
                 let partition = PartitionId(u32::try_from(take_number(&mut input)?).ok()?);
                 positions.insert(partition, take_position(&mut input)?);
             }
-            input.is_empty().then_some(WatchToken { map, positions })
+            let origin = Origin::take_from(&mut positions);
+            input.is_empty().then_some(WatchToken { map, positions, origin })
         };
         read().ok_or_else(|| bad("cannot be read"))
     }
@@ -319,19 +330,17 @@ mod tests {
             (PartitionId(2), Position::Scan { revision: 300, after: Bytes::from_static(b"row") }),
             (PartitionId(200), Position::Live { revision: 5 }),
         ];
-        let token = WatchToken { map: MapId(7), positions: positions.into() };
+        let token = WatchToken { map: MapId(7), positions: positions.into(), origin: None };
         assert_eq!(&token.encode()[..], b"\x01\x07\x04\0\0\x01\x01\x02\x02\xac\x02\x03row\xc8\x01\x03\x05");
         assert_eq!(WatchToken::from_text(&token.to_text()), Ok(token));
     }
 
     #[test]
-    fn an_origin_has_golden_bytes_in_version_1() {
+    fn an_origin_has_golden_bytes() {
         let origin = Origin { node: NodeId(4), incarnation: Incarnation(5), log_position: 6 };
-        let mut token = WatchToken { map: MapId(7), ..WatchToken::default() };
-        assert_eq!(token.origin(), None);
-        token.set_origin(origin);
+        let token = WatchToken { map: MapId(7), positions: BTreeMap::new(), origin: Some(origin) };
         assert_eq!(token.to_text(), "010703fdffffff0f0304feffffff0f0305ffffffff0f0306");
-        assert_eq!(token.origin(), Some(origin));
+        assert_eq!(WatchToken::from_text(&token.to_text()), Ok(token));
     }
 
     #[test]
@@ -345,8 +354,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tokens_round_trip(map: u32, positions in proptest::collection::btree_map(any::<u32>().prop_map(PartitionId), position(), 0..9)) {
-            let token = WatchToken { map: MapId(map), positions };
+        fn tokens_round_trip(map: u32, positions in proptest::collection::btree_map((0..ORIGIN[0].0).prop_map(PartitionId), position(), 0..9)) {
+            let token = WatchToken { map: MapId(map), positions, origin: None };
             prop_assert_eq!(WatchToken::decode(&token.encode()).expect("reads back"), token.clone());
             prop_assert_eq!(WatchToken::from_text(&token.to_text()).expect("reads back"), token);
         }

@@ -165,7 +165,7 @@ impl GridService for Node {
     }
 
     fn bind_token(&self, token: &mut keystead_base::types::WatchToken) {
-        token.set_origin(self.watching.origin());
+        token.origin = Some(self.watching.origin());
     }
 
     async fn scan_snapshot(&self, names: Vec<String>, prefix: Bytes) -> Result<crate::service::SnapshotPages> {

@@ -68,7 +68,7 @@ impl Watching {
         followed: &BTreeMap<PartitionId, Position>,
     ) -> Result<Option<Refutation>> {
         let revisions = followed.keys().filter_map(|partition| Some((*partition, token.revision(*partition)?)));
-        let mut claims = Claims { map: map.name.clone(), origin: token.origin(), revisions: revisions.collect() };
+        let mut claims = Claims { map: map.name.clone(), origin: token.origin, revisions: revisions.collect() };
         self.check(&mut claims).await?;
         if claims.are_confirmed() {
             return Ok(None);

@@ -190,7 +190,7 @@ impl Watcher {
     pub(super) fn message(&mut self) -> WatchMessage {
         self.last_sent = Some(Instant::now());
         let positions = self.parts.iter().map(|(partition, part)| (*partition, part.position.clone())).collect();
-        let token = WatchToken { map: self.map.id, positions };
+        let token = WatchToken { map: self.map.id, positions, origin: None };
         WatchMessage { events: std::mem::take(&mut self.events), live: token.is_live(), token }
     }
 

@@ -260,7 +260,7 @@ mod tests {
             time_ms: 0,
             kind,
         };
-        let token = WatchToken { map: MapId(1), positions: [(P, position)].into() };
+        let token = WatchToken { map: MapId(1), positions: [(P, position)].into(), origin: None };
         WatchMessage { live: token.is_live(), token, events: events.into_iter().map(event).collect() }
     }
 

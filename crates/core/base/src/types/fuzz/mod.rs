@@ -58,11 +58,12 @@ fn watch_tokens() -> [WatchToken; 3] {
     let scan = Position::Scan { revision: 300, after: Bytes::from_static(b"row") };
     let all = [Position::Now, Position::Begin, scan, Position::Live { revision: u64::MAX }];
     let several = (0..).map(PartitionId).zip(all).collect();
+    let origin = Origin { node: NodeId(4), incarnation: Incarnation(5), log_position: 6 };
     let far = [(PartitionId(u32::MAX), Position::Live { revision: 1 })].into();
     [
         WatchToken::default(),
-        WatchToken { map: MapId(3), positions: several },
-        WatchToken { map: MapId(u32::MAX), positions: far },
+        WatchToken { map: MapId(3), positions: several, origin: Some(origin) },
+        WatchToken { map: MapId(u32::MAX), positions: far, origin: None },
     ]
 }
 

@@ -1,4 +1,4 @@
-//! The operations of the REST API. The server dispatches on these tables alone, and a test compares them with
+//! The operations of the REST API. The server dispatches on this table alone, and a test compares them with
 //! `openapi.json`, so no route can be undocumented.
 
 use crate::input::unescaped;
@@ -8,10 +8,9 @@ pub const PREFIX: &str = "/api/v1";
 
 /// An operation's method and path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Route<O = Operation> {
+pub struct Route {
     /// What it does.
-    pub operation: O,
+    pub operation: Operation,
     /// Its method.
     pub method: &'static str,
     /// Its path after [`PREFIX`]. At most one segment is a name in braces.
@@ -21,23 +20,21 @@ pub struct Route<O = Operation> {
 }
 
 macro_rules! routes {
-    ($(#[$note:meta])* $kind:ident in $all:ident; $($operation:ident = $method:ident $path:literal $query:expr;)*) => {
-        $(#[$note])*
+    ($($operation:ident = $method:ident $path:literal $query:expr;)*) => {
+        /// An operation, named as its `operationId`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum $kind {
+        pub enum Operation {
             $(#[doc = concat!("`", stringify!($method), " ", $path, "`")] $operation),*
         }
 
-        #[doc = concat!("The route of every [`", stringify!($kind), "`].")]
-        pub const $all: &[Route<$kind>] = &[
-            $(Route { operation: $kind::$operation, method: stringify!($method), path: $path, query: &$query }),*
+        /// The route of every [`Operation`].
+        pub const ROUTES: &[Route] = &[
+            $(Route { operation: Operation::$operation, method: stringify!($method), path: $path, query: &$query }),*
         ];
     };
 }
 
 routes! {
-    /// An operation, named as its `operationId`.
-    Operation in ROUTES;
     GetDescription = GET "/openapi.json" [];
     GetSession = GET "/session" [];
     LogIn = POST "/session" [];
@@ -82,12 +79,6 @@ routes! {
     DisposeSavepoint = DELETE "/savepoint" ["url"];
     RestoreSavepoint = POST "/savepoint/restore" [];
     RunSql = POST "/sql" [];
-}
-
-routes! {
-    /// A further operation. [`Operation`] is exhaustive, so it takes no more.
-    #[non_exhaustive]
-    FurtherOperation in FURTHER_ROUTES;
     PushRows = POST "/tables/{table}/rows" ["producer", "first", "ignore_unknown"];
     GetChanges = GET "/tables/{table}/changes" ["token", "snapshot"];
     CommitTransaction = POST "/transactions" ["as_text"];
@@ -95,7 +86,7 @@ routes! {
     GetAppLogs = GET "/apps/{app}/logs" [];
 }
 
-impl<O> Route<O> {
+impl Route {
     /// If the path is this route's, the name in it; that is empty for a route without one.
     fn name_in(&self, path: &str) -> Option<String> {
         let (mut given, mut name) = (path.strip_prefix(PREFIX)?.split('/'), String::new());
@@ -118,20 +109,8 @@ impl<O> Route<O> {
 /// # Errors
 /// The methods that the path has instead; none if the path is unknown.
 pub fn find(method: &str, path: &str) -> Result<(&'static Route, String), Vec<&'static str>> {
-    find_among(ROUTES, method, path)
-}
-
-/// As [`find`], among other routes. No path is in two tables.
-///
-/// # Errors
-/// As [`find`].
-pub fn find_among<'a, O>(
-    routes: &'a [Route<O>],
-    method: &str,
-    path: &str,
-) -> Result<(&'a Route<O>, String), Vec<&'static str>> {
     let mut others = Vec::new();
-    for route in routes {
+    for route in ROUTES {
         match route.name_in(path) {
             Some(name) if route.method == method => return Ok((route, name)),
             Some(_) => others.push(route.method),
@@ -164,12 +143,12 @@ mod tests {
                 described.insert((id, method.to_uppercase(), path.clone(), query));
             }
         }
-        fn row(route: &Route<impl std::fmt::Debug>) -> (String, String, String, Vec<String>) {
+        fn row(route: &Route) -> (String, String, String, Vec<String>) {
             let query: Vec<String> = route.query.iter().map(|name| (*name).to_owned()).collect();
             let id = format!("{:?}", route.operation).to_lowercase();
             (id, route.method.to_owned(), format!("{PREFIX}{}", route.path), query)
         }
-        let served: BTreeSet<_> = ROUTES.iter().map(row).chain(FURTHER_ROUTES.iter().map(row)).collect();
+        let served: BTreeSet<_> = ROUTES.iter().map(row).collect();
         let differing: Vec<_> = served.symmetric_difference(&described).collect();
         assert!(differing.is_empty(), "{differing:?}");
     }

@@ -86,7 +86,7 @@ fn every_route_needs_its_role() {
         anonymous.with("cookie", &format!("keystead-session-{}=x", anonymous.address.rsplit(':').next().unwrap()));
 
     let operations = schema::operations();
-    assert_eq!(operations.len(), ROUTES.len() + keystead_web::routes::FURTHER_ROUTES.len());
+    assert_eq!(operations.len(), ROUTES.len());
     let mut wrong = Vec::new();
     for (method, path, operation) in operations {
         let needed = operation["x-role"].as_str().expect("a role");

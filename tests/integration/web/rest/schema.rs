@@ -19,8 +19,7 @@ pub fn operations() -> Vec<(String, &'static str, &'static Value)> {
 /// Checks an answer, and returns the id of its operation if the request is for one.
 pub fn check(method: &str, target: &str, answer: &Answer) -> Option<String> {
     let path = target.split('?').next()?;
-    let further = |_| routes::find_among(routes::FURTHER_ROUTES, method, path).map(|(route, _)| route.path);
-    let path = routes::find(method, path).map(|(route, _)| route.path).or_else(further).ok()?;
+    let path = routes::find(method, path).ok()?.0.path;
     let operation = &DESCRIPTION["paths"][format!("/api/v1{path}")][method.to_lowercase()];
     let responses = &operation["responses"];
     let response = resolved(responses.get(answer.status.to_string()).unwrap_or(&responses["default"]));

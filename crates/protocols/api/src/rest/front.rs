@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::reply::{self, Failure, Reply};
 use super::server::Connection;
-use super::{Action, Site, session};
+use super::{Site, session};
 use crate::http::OPENMETRICS;
 use axum::body::Body;
 use axum::extract::Request;
@@ -35,7 +35,7 @@ enum Target {
     Metrics,
     Asset(&'static Asset),
     /// With its query parameters, and the name in its path.
-    Operation(Action, &'static [&'static str], String),
+    Operation(Operation, &'static [&'static str], String),
 }
 
 pub(super) async fn respond(site: Arc<Site>, connection: Arc<Connection>, request: Request) -> Response {
@@ -65,12 +65,8 @@ fn target(head: &Parts) -> Result<Target, Vec<&'static str>> {
 }
 
 fn operation(method: &str, path: &str) -> Result<Target, Vec<&'static str>> {
-    match routes::find(method, path) {
-        Ok((route, name)) => Ok(Target::Operation(Action::First(route.operation), route.query, name)),
-        Err(others) if others.is_empty() => routes::find_among(routes::FURTHER_ROUTES, method, path)
-            .map(|(route, name)| Target::Operation(Action::Further(route.operation), route.query, name)),
-        Err(others) => Err(others),
-    }
+    let (route, name) = routes::find(method, path)?;
+    Ok(Target::Operation(route.operation, route.query, name))
 }
 
 fn no_route(head: &Parts, others: &[&str]) -> Response {
@@ -120,10 +116,10 @@ async fn answer(site: Arc<Site>, connection: &Connection, target: Target, head: 
             }
             Ok(reply::content(asset.content_type, asset.body))
         }
-        Target::Operation(action, parameters, name) => {
+        Target::Operation(operation, parameters, name) => {
             guard::check(&site.hosts, &head)?;
-            let (caller, most) = match action {
-                Action::First(Operation::LogIn) => (None, MAX_LOGIN_BYTES),
+            let (caller, most) = match operation {
+                Operation::LogIn => (None, MAX_LOGIN_BYTES),
                 _ => (Some(session::logged_in(&site, remote, &head.headers).await?), MAX_BODY_BYTES),
             };
             if caller.is_some() {
@@ -132,7 +128,7 @@ async fn answer(site: Arc<Site>, connection: &Connection, target: Target, head: 
             let query = Query::parse(head.uri.query().unwrap_or_default(), parameters)?;
             let body = read_body(body, most).await?;
             let call = Call { site, remote: remote.clone(), caller, headers: head.headers, name, query, body };
-            super::run(action, &call).await
+            super::run(operation, &call).await
         }
     }
 }

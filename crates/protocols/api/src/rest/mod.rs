@@ -28,7 +28,7 @@ use keystead_net::Acceptor;
 use keystead_node::Node;
 use keystead_node::access::Caller;
 use keystead_web::guard::Hosts;
-use keystead_web::routes::{FurtherOperation, Operation};
+use keystead_web::routes::Operation;
 use keystead_web::sessions::Sessions;
 use reply::Reply;
 pub use server::serve;
@@ -54,22 +54,7 @@ impl Site {
     }
 }
 
-#[derive(Clone, Copy)]
-enum Action {
-    First(Operation),
-    Further(FurtherOperation),
-}
-
-async fn run(action: Action, call: &Call) -> Reply {
-    let operation = match action {
-        Action::First(operation) => operation,
-        Action::Further(FurtherOperation::PushRows) => return Box::pin(tables::push(call)).await,
-        Action::Further(FurtherOperation::GetChanges) => return Box::pin(tables::changes(call)).await,
-        Action::Further(FurtherOperation::CommitTransaction) => return Box::pin(transactions::commit(call)).await,
-        Action::Further(FurtherOperation::ListApps) => return Box::pin(apps::list(call)).await,
-        Action::Further(FurtherOperation::GetAppLogs) => return Box::pin(apps::logs(call)).await,
-        Action::Further(other) => return Err(reply::invalid(format!("{other:?} is not served")).into()),
-    };
+async fn run(operation: Operation, call: &Call) -> Reply {
     // Boxed, so that a request's future is as large as its own operation and not as the largest.
     let work: futures::future::BoxFuture<'_, Reply> = match operation {
         Operation::GetDescription => return Ok(reply::content("application/json", keystead_web::OPENAPI)),
@@ -116,6 +101,11 @@ async fn run(action: Action, call: &Call) -> Reply {
         Operation::DisposeSavepoint => Box::pin(savepoints::dispose(call)),
         Operation::RestoreSavepoint => Box::pin(savepoints::restore(call)),
         Operation::RunSql => Box::pin(sql::run(call)),
+        Operation::PushRows => Box::pin(tables::push(call)),
+        Operation::GetChanges => Box::pin(tables::changes(call)),
+        Operation::CommitTransaction => Box::pin(transactions::commit(call)),
+        Operation::ListApps => Box::pin(apps::list(call)),
+        Operation::GetAppLogs => Box::pin(apps::logs(call)),
     };
     work.await
 }

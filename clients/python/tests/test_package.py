@@ -125,7 +125,7 @@ def test_malformed_endpoints_are_refused(endpoints: str) -> None:
     assert "secret" not in str(failed.value)
 
 
-def test_records_are_pickled_under_their_released_names() -> None:
+def test_records_are_pickled_under_their_public_names() -> None:
     modules = {
         keystead.maps: "Entry HasRevision HasValue Presence",
         keystead.pipelines: "PipelineInfo Stage",
@@ -138,7 +138,3 @@ def test_records_are_pickled_under_their_released_names() -> None:
             kind = getattr(module, name)
             assert pickle.dumps(kind, 0).startswith(f"c{module.__name__}\n{name}\n".encode())
             get_type_hints(kind)  # Looks names up in that module.
-
-
-def test_a_released_import_still_works() -> None:
-    assert keystead.pipelines.KeysteadError is keystead.KeysteadError

@@ -147,15 +147,11 @@ def _broken(text: str, address: str, *, tls: bool) -> AttemptError:
 
 
 def _decode(details: bytes) -> pb.Error | None:
-    """Reads an error that is wrapped in a status or, as version 0.1.0 sends it, bare."""
+    """Reads an error that is wrapped in a status."""
     try:
         for detail in pb.RpcStatus.FromString(details).details:
             if detail.type_url.endswith("/keystead.v1.Error"):
                 return pb.Error.FromString(detail.value)
     except DecodeError:
         pass
-    try:
-        bare = pb.Error.FromString(details)
-    except DecodeError:
-        return None
-    return bare if bare.code else None
+    return None

@@ -1,7 +1,7 @@
 //! The encoding of an error in `grpc-status-details-bin`, chosen for each call.
 //!
-//! gRPC libraries expect a `google.rpc.Status` there. The first release sent a bare `keystead.v1.Error`, and its Rust
-//! and Python clients decode nothing else. Services always produce the bare form, and the guard converts it.
+//! gRPC libraries expect a `google.rpc.Status` there. The manual also lets Rust and Python callers decode a bare
+//! `keystead.v1.Error`. Services always produce the bare form, and the guard converts it.
 
 use super::wire;
 use grid_proto::keystead::v1;
@@ -28,7 +28,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// The released clients send no metadata of their own, so their library has to identify them.
+    /// Without the metadata, the caller's gRPC library decides.
     pub(super) fn of_request(headers: &HeaderMap) -> Form {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         match (text(FORM_METADATA), text("user-agent")) {

@@ -6,7 +6,7 @@ use super::retry::{Failure, Order, Policy, Timeout};
 use bytes::Bytes;
 use grid_proto::keystead::v1::{self, apps_client::AppsClient};
 use keystead_base::clock::Instant;
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::Result;
 use keystead_wire as wire;
 use keystead_wire::report::{AppInfo, AppList};
 use std::time::Duration;
@@ -47,12 +47,7 @@ impl Client {
         let (peers, call) = (&*self.shared.peers, &call);
         let policy = Policy::read(Instant::now() + self.shared.config.deadline, Order::Rounds, Timeout::Fixed(within));
         let answered = peers.call(policy, move |turn| async move {
-            let reply = call(peers.apps(&turn.peer).await.map_err(Failure::unsent)?).await;
-            if reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unimplemented) {
-                let error = Error::new(Code::ProtocolMismatch, "the peer's release has no workers");
-                return Err(Failure::unsupported(error.at(&*turn.peer).remedy("upgrade every peer")));
-            }
-            Failure::of_reply(reply)
+            Failure::of_reply(call(peers.apps(&turn.peer).await.map_err(Failure::unsent)?).await)
         });
         Ok(answered.await?.1)
     }

@@ -6,7 +6,7 @@ use super::retry::{Failure, Order, Policy, Timeout};
 use bytes::Bytes;
 use grid_proto::keystead::v1;
 use keystead_base::clock::{self, Instant};
-use keystead_base::error::{Code, Error, Result, Retry};
+use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{HybridTime, KeyCodec, MapDescriptor, MapSpec, NodeId, ValueCodec};
 use keystead_meta::{Preview, WhatIf};
 use keystead_wire as wire;
@@ -45,7 +45,7 @@ impl Client {
     /// The number of partitions, and the splits and merges in progress.
     ///
     /// # Errors
-    /// When no peer answers; `ProtocolMismatch` from a release that cannot split partitions.
+    /// When no peer answers.
     pub async fn partitioning(&self) -> Result<Partitioning> {
         self.ask_partitioning(None).await
     }
@@ -54,7 +54,7 @@ impl Client {
     /// splits or merges while it serves.
     ///
     /// # Errors
-    /// `InvalidRequest` or `ConditionFailed` for a count that cannot be reached; `ProtocolMismatch` during an upgrade.
+    /// `InvalidRequest` or `ConditionFailed` for a count that cannot be reached.
     pub async fn set_partitions(&self, count: u32) -> Result<Partitioning> {
         self.ask_partitioning(Some(v1::SetPartitioningRequest { count: Some(count) })).await
     }
@@ -62,7 +62,7 @@ impl Client {
     /// Lets the grid choose the number of partitions for its peers and its data.
     ///
     /// # Errors
-    /// When no peer answers; `ProtocolMismatch` during an upgrade.
+    /// When no peer answers.
     pub async fn set_automatic_partitions(&self) -> Result<Partitioning> {
         self.ask_partitioning(Some(v1::SetPartitioningRequest { count: None })).await
     }
@@ -75,10 +75,6 @@ impl Client {
                 Some(request) => stub.set(request).await,
                 None => stub.show(v1::ShowPartitioningRequest {}).await,
             };
-            if reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unimplemented) {
-                let error = Error::new(Code::ProtocolMismatch, "the peer's release cannot split or merge partitions");
-                return Err(Failure::unsupported(error.at(&*turn.peer).remedy("upgrade every peer")));
-            }
             Failure::of_reply(reply)
         });
         Ok(wire::partitioning_from_wire(answered.await?.1))
@@ -103,11 +99,7 @@ impl Client {
         if members.iter().all(|member| member.replicas > 0) {
             return Ok((members, Vec::new()));
         }
-        let without = match self.partitioning().await {
-            // Earlier releases refuse the call, and have no such members.
-            Err(error) if error.code.retry() == Retry::Never => Vec::new(),
-            answer => answer?.members_without_data,
-        };
+        let without = self.partitioning().await?.members_without_data;
         Ok(members.into_iter().partition(|member| !without.contains(&member.id)))
     }
 

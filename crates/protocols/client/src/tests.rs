@@ -400,11 +400,9 @@ async fn a_local_read_goes_on_to_a_peer_that_can_answer() {
 }
 
 #[tokio::test]
-async fn a_peer_without_the_pipelines_service_is_named_in_the_error() {
+async fn a_peer_without_sql_is_named_in_the_error() {
     let (address, _stop) = FakePeer::new(&World::new()).serve().await;
-    let pipelines = client(&[&address]).await.pipelines();
-    let error = pipelines.list().await.expect_err("no such service");
+    let error = client(&[&address]).await.sql("SHOW TABLES").await.expect_err("no such service");
+    assert!(error.remedy.contains("the feature sql"), "{error}");
     assert_eq!((error.code, error.place), (Code::ProtocolMismatch, address));
-    let error = pipelines.get("p").subscribe::<u64>("out").next().await.expect_err("no such service");
-    assert!(error.what.contains("without pipelines"), "{error}");
 }

@@ -73,7 +73,7 @@ pub const LOGIN_FAILED: &str = "authentication failed: ";
 /// The status of a unary call that failed.
 pub fn status(error: &Error) -> Status {
     // The guard reports failed logins by their type. Credentials can also be revoked during a call, and that refusal
-    // arrives as an `Error`, which is released and has no field for the difference from a missing grant.
+    // arrives as an `Error`, whose code is that of a missing grant too.
     if error.code == Code::Unauthorized && error.what.starts_with(LOGIN_FAILED) {
         return failed_login_status(error);
     }

@@ -1,6 +1,6 @@
 //! The JSON of maps, jobs, members, partitions and moves, as both the REST API and the command line print it.
 //!
-//! The keys are released: add keys, but change none.
+//! Scripts rely on the keys: add keys, but change none.
 
 use crate::report::{MemberInfo, MemberState, MoveInfo, MoveStep, PartitionInfo, ReplicaInfo, ReplicaState};
 use keystead_base::types::{JobInfo, JobState, MapDescriptor, ReplicaId};

@@ -19,7 +19,6 @@ from keystead.aio.pusher import Pusher
 from keystead.aio.subscriptions import Subscription
 from keystead.encoding import JSON, MSGPACK
 from keystead.errors import DeadlineExceededError, NotFoundError
-from keystead.errors import KeysteadError as KeysteadError
 
 POLL_SECONDS = 0.1
 

@@ -57,10 +57,7 @@ impl Pipelines {
             let request = request.clone();
             async move {
                 let stub = peers.pipelines(&peer).await.map_err(Failure::unsent)?;
-                send(stub, request, deadline_ms)
-                    .await
-                    .map(Response::into_inner)
-                    .map_err(|it| failure(&peer, &it, "pipelines"))
+                Failure::of_reply(send(stub, request, deadline_ms).await)
             }
         })
     }
@@ -71,7 +68,7 @@ impl Pipelines {
         let delivery = Delivery::Stamped { remedy: "repeat the call with valid credentials" };
         let attempt = move |Turn { peer, .. }| async move {
             let pushed = peers.tables(&peer).await.map_err(Failure::unsent)?.push(request.clone()).await;
-            pushed.map(|reply| reply.into_inner().next).map_err(|status| failure(&peer, &status, "tables"))
+            pushed.map(|reply| reply.into_inner().next).map_err(|status| Failure::of_sql_call(&peer, &status))
         };
         Ok(peers.call(self.policy(delivery), attempt).await?.1)
     }
@@ -86,8 +83,7 @@ impl Pipelines {
     {
         let (peers, send) = (&*self.client.shared.peers, &send);
         let attempt = move |Turn { peer, .. }| async move {
-            let sent = send(peers.snapshots(&peer).await.map_err(Failure::unsent)?).await;
-            sent.map(Response::into_inner).map_err(|status| failure(&peer, &status, "snapshots"))
+            Failure::of_reply(send(peers.snapshots(&peer).await.map_err(Failure::unsent)?).await)
         };
         peers.call(self.policy(Delivery::Read), attempt).await
     }
@@ -114,14 +110,6 @@ impl Pipelines {
         self.client.shared.peers.forget_if_unreachable(peer, error);
         self.client.shared.peers.turn_from(peer, &self.turn);
     }
-}
-
-fn failure(peer: &Peer, status: &Status, service: &str) -> Failure {
-    if status.code() != tonic::Code::Unimplemented {
-        return Failure::sent(error_of(status));
-    }
-    let error = Error::new(Code::ProtocolMismatch, format!("the peer runs a version of Keystead without {service}"));
-    Failure::unsupported(error.at(&**peer).remedy("upgrade every peer of the grid"))
 }
 
 /// Whether the same request would get the same error again.

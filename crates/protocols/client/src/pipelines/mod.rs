@@ -42,8 +42,6 @@ impl Client {
 }
 
 /// The pipelines of a grid.
-///
-/// Calls fail with `ProtocolMismatch` if the peers are of a version without pipelines.
 #[derive(Clone)]
 pub struct Pipelines {
     client: Client,
@@ -65,7 +63,7 @@ impl Pipelines {
     ///
     /// # Errors
     /// `NoSuchTask` for an unknown kind, `InvalidRequest` for wrong arguments, `ConditionFailed` if a different
-    /// pipeline has the name, `ProtocolMismatch` while older peers are members.
+    /// pipeline has the name.
     pub async fn launch_as(
         &self,
         name: &str,

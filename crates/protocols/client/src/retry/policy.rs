@@ -4,7 +4,7 @@ use crate::core::Peer;
 use crate::peers::{error_of, share};
 use crate::security::is_refusal;
 use keystead_base::clock::Instant;
-use keystead_base::error::{Error, Retry};
+use keystead_base::error::{Code, Error, Retry};
 use keystead_base::flow::Backoff;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -167,7 +167,14 @@ impl Failure {
         Failure { stage: Stage::Sent, error: Box::new(error) }
     }
 
-    pub(crate) fn unsupported(error: Error) -> Self {
+    /// The failure of a call to a service that a peer has only if it is built with SQL.
+    pub(crate) fn of_sql_call(peer: &Peer, status: &Status) -> Self {
+        if status.code() != tonic::Code::Unimplemented {
+            return Failure::sent(error_of(status));
+        }
+        let error = Error::new(Code::ProtocolMismatch, "the peer does not offer SQL to this client")
+            .at(&**peer)
+            .remedy("build the peers with the feature sql, from the client's release");
         Failure { stage: Stage::Unsupported, error: Box::new(error) }
     }
 

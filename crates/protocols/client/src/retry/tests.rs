@@ -95,15 +95,15 @@ async fn an_at_most_once_call_is_repeated_only_if_it_has_not_run() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_without_the_service_ends_a_call_only_when_all_are_like_it() {
-    let old = Fails(Stage::Unsupported, Code::ProtocolMismatch);
+    let lacks = Fails(Stage::Unsupported, Code::ProtocolMismatch);
     let patient = || Policy { is_final: |_, _| false, ..read(Order::Turns) };
-    assert_call(patient(), &[old, old, DOWN, old], "abcab", None).await;
-    assert_call(patient(), &[old, old, old], "abc", Some(Code::ProtocolMismatch)).await;
+    assert_call(patient(), &[lacks, lacks, DOWN, lacks], "abcab", None).await;
+    assert_call(patient(), &[lacks, lacks, lacks], "abc", Some(Code::ProtocolMismatch)).await;
 
-    let old = Fails(Stage::Unsent, Code::ProtocolMismatch);
+    let lacks = Fails(Stage::Unsent, Code::ProtocolMismatch);
     let probe = || Policy::probe(Instant::now() + SECOND, Order::Turns, Timeout::PerStep);
-    assert_call(probe(), &[old, old], "abc", None).await;
-    assert_call(probe(), &[old, old, old], "abc", Some(Code::ProtocolMismatch)).await;
+    assert_call(probe(), &[lacks, lacks], "abc", None).await;
+    assert_call(probe(), &[lacks, lacks, lacks], "abc", Some(Code::ProtocolMismatch)).await;
     assert_call(probe(), &[REFUSES], "a", Some(Code::Unauthorized)).await;
 }
 

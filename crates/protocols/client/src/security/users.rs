@@ -247,14 +247,8 @@ impl Users {
     }
 
     async fn once<R, T>(&self, peer: &Peer, request: R, send: Attempt<R, T>) -> Result<T> {
-        match send(self.client.shared.peers.access(peer).await?, request).await {
-            Ok(reply) => Ok(reply.into_inner()),
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                let error = Error::new(Code::ProtocolMismatch, "the peer runs a version of Keystead without users");
-                Err(error.at(&**peer).remedy("upgrade every peer of the grid"))
-            }
-            Err(status) => Err(error_of(&status)),
-        }
+        let reply = send(self.client.shared.peers.access(peer).await?, request).await;
+        reply.map(tonic::Response::into_inner).map_err(|status| error_of(&status))
     }
 }
 

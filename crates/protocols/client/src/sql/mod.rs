@@ -83,15 +83,8 @@ impl SqlSession {
         // A connection to a dead peer looks open until it is used, so a ping goes first.
         let probed = peers.call(policy, move |Turn { peer, .. }| async move {
             let mut stub = peers.sql(&peer).await.map_err(Failure::unsent)?;
-            match stub.ping(v1::SqlPingRequest {}).await {
-                Ok(_) => Ok(stub),
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    let error =
-                        Error::new(Code::ProtocolMismatch, "the peer does not offer SQL to this client").at(&*peer);
-                    Err(Failure::unsupported(error.remedy("run the same release on both, built with the feature sql")))
-                }
-                Err(status) => Err(Failure::sent(error_of(&status))),
-            }
+            stub.ping(v1::SqlPingRequest {}).await.map_err(|status| Failure::of_sql_call(&peer, &status))?;
+            Ok(stub)
         });
         let (_, mut stub) = probed.await?;
         Ok(stub.execute(request).await.map_err(|status| broken(&status))?.into_inner())

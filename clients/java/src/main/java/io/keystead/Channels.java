@@ -31,7 +31,7 @@ final class Channels implements AutoCloseable {
 
     Channels(ChannelCredentials credentials, String authorization) {
         this.credentials = credentials;
-        // Every version of the peers can send this form.
+        // This form needs no classes of google.rpc.
         addHeader("keystead-error-details", "bare");
         // A grid that was restored to an earlier state refuses bound watch tokens.
         addHeader("keystead-bind-tokens", "1");

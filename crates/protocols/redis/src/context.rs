@@ -92,8 +92,7 @@ pub(crate) struct Context<'a> {
     /// The slot of the first key; `None` for a script that has declared none.
     pub slot: Option<u16>,
     pub resp3: Cell<bool>,
-    /// `None` unless the connection has sent it, which proves that the grid has format version 3.
-    pub origin: Cell<Option<Origin>>,
+    pub origin: Origin,
     /// What the running command has done, if that is to be announced.
     pub changes: RefCell<Option<Vec<Change>>>,
     pub writes: RefCell<Writes>,
@@ -127,7 +126,7 @@ impl<'a> Context<'a> {
             now_ms: environment.now_ms,
             slot,
             resp3: resp3.into(),
-            origin: Cell::default(),
+            origin: Origin::default(),
             changes: RefCell::default(),
             writes: RefCell::default(),
             effects: RefCell::default(),
@@ -138,15 +137,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Notes the origin at the start of a unit's arguments, and returns the others.
-    pub(crate) fn take_origin<'b>(&self, args: &'b [Bytes]) -> &'b [Bytes] {
-        let (origin, rest) = Origin::split(args);
-        self.origin.set(origin);
-        rest
-    }
-
     pub(crate) fn database(&self) -> u8 {
-        self.origin.get().map_or(0, |origin| origin.database)
+        self.origin.database
     }
 
     /// Records a change of the running command, if notifications are on.

@@ -5,7 +5,6 @@
 use crate::args::{Result, is, word};
 use crate::context::Context;
 use crate::numbers::parse_int;
-use crate::origin::Origin;
 use crate::reply::Reply;
 use crate::table::Handler;
 use crate::unit::Effect;
@@ -29,7 +28,7 @@ pub(crate) enum Change {
 }
 
 /// Runs a command, and adds its events to the unit's effects.
-pub(crate) fn announce(cx: &Context, origin: Origin, name: &str, args: &[Bytes], handler: Handler) -> Result<Reply> {
+pub(crate) fn announce(cx: &Context, name: &str, args: &[Bytes], handler: Handler) -> Result<Reply> {
     cx.changes.replace(Some(Vec::new()));
     let reply = handler(cx, args);
     let mut changes = cx.changes.take().unwrap_or_default();
@@ -57,7 +56,7 @@ pub(crate) fn announce(cx: &Context, origin: Origin, name: &str, args: &[Bytes],
             events.push(DEL);
         }
         for (channel, message) in
-            events.iter().flat_map(|each| origin.notifications.messages(origin.database, *each, &key))
+            events.iter().flat_map(|each| cx.origin.notifications.messages(cx.database(), *each, &key))
         {
             cx.effects.borrow_mut().push(Effect::Publish(vec![NOTIFY.into(), channel, message]));
         }

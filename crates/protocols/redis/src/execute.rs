@@ -4,7 +4,6 @@ use crate::Appended;
 use crate::args::{CROSS_SLOT, Fail, REPLY_TOO_LARGE, Result, ensure, fail};
 use crate::context::{Context, Environment, Rows, Writes};
 use crate::limits::MAX_UNIT_BYTES;
-use crate::origin::Origin;
 use crate::reply::Reply;
 use crate::table;
 use crate::unit::{Answer, Effect, Unit, Work};
@@ -29,7 +28,8 @@ pub fn execute(rows: &dyn Rows, environment: &Environment, unit: &Unit) -> Optio
 
 /// As [`execute`], and also returns the entries that its writes add to streams.
 pub fn execute_noting(rows: &dyn Rows, environment: &Environment, unit: &Unit) -> Option<(Outcome, Vec<Appended>)> {
-    let context = Context::new(rows, environment, unit.slot, unit.resp3);
+    let mut context = Context::new(rows, environment, unit.slot, unit.resp3);
+    context.origin = unit.origin;
     let reply = match run_unit(&context, unit) {
         Ok(reply) => reply,
         Err(Fail::Aborted) => return None,
@@ -41,8 +41,7 @@ pub fn execute_noting(rows: &dyn Rows, environment: &Environment, unit: &Unit) -
         return Some((Outcome { answer, spent, ..Outcome::default() }, Vec::new()));
     }
     // Commands in transactions and scripts do not block.
-    let may_block =
-        matches!(&unit.work, Work::Command(args) if table::find(Origin::split(args).1).is_ok_and(table::Spec::blocks));
+    let may_block = matches!(&unit.work, Work::Command(args) if table::find(args).is_ok_and(table::Spec::blocks));
     effects.retain(|effect| may_block || !matches!(effect, Effect::Block { .. }));
     let appended = context.appended.take();
     let (answer, writes) = (Answer { reply: reply.to_bytes(unit.resp3), effects }, context.into_writes());
@@ -72,7 +71,7 @@ fn write_bytes(writes: &Writes) -> usize {
 fn run_unit(context: &Context, unit: &Unit) -> Result<Reply> {
     let revision = |key: &Bytes| Ok(context.entry(key)?.map_or(0, |entry| entry.revision));
     match &unit.work {
-        Work::Command(args) => run(context, context.take_origin(args), unit.writes),
+        Work::Command(args) => run(context, args, unit.writes),
         Work::Revisions(keys) => {
             keys.iter().map(|key| revision(key).map(Reply::from)).collect::<Result<_>>().map(Reply::Array)
         }
@@ -83,8 +82,7 @@ fn run_unit(context: &Context, unit: &Unit) -> Result<Reply> {
                 }
             }
             let (mut replies, mut bytes) = (Vec::new(), 0);
-            let has_origin = commands.first().is_some_and(|first| context.take_origin(first).len() < first.len());
-            for args in &commands[usize::from(has_origin)..] {
+            for args in commands {
                 let reply = match run(context, args, unit.writes) {
                     Err(Fail::Error(text) | Fail::Refused(text)) => Reply::Error(text.into_owned()),
                     other => other?,

@@ -306,23 +306,16 @@ impl Spec {
         self.name.starts_with("eval") || self.name.starts_with("fcall")
     }
 
-    /// Whether it behaves differently with its [origin](crate::origin::Origin), apart from notifications.
-    pub(crate) fn needs_origin(&self, is_tracking: bool) -> bool {
-        self.is_script() || self.name == "copy" || self.needs_format_3() || is_tracking && self.name.starts_with('h')
-    }
-
     pub(crate) fn needs_format_3(&self) -> bool {
         self.flags & FORMAT_3 != 0
     }
 
     pub(crate) fn run(&self, context: &Context, args: &[Bytes]) -> Result<Reply> {
         let handler = self.handler.ok_or(fail("ERR This Redis command is not allowed from script"))?;
-        match context.origin.get() {
-            Some(origin) if origin.notifications.are_on() && self.writes() && !self.is_script() => {
-                events::announce(context, origin, self.name, args, handler)
-            }
-            _ => handler(context, args),
+        if context.origin.notifications.are_on() && self.writes() && !self.is_script() {
+            return events::announce(context, self.name, args, handler);
         }
+        handler(context, args)
     }
 
     /// The keys among the arguments. If these are malformed, the command fails before it uses a key.

@@ -3,7 +3,7 @@
 //! A unit is what runs atomically: one command, or a transaction. A batch is a version byte followed by units; its
 //! reply is a version byte followed by the answers to a prefix of them. Replies are also stored, for retries.
 
-use crate::origin::Origin;
+pub use crate::origin::Origin;
 use crate::reply::Reply;
 use crate::stored::{put_bytes, put_list, put_varint, take_bytes, take_list, take_varint};
 use crate::table;
@@ -32,11 +32,21 @@ pub struct Unit {
     pub resp3: bool,
     /// Whether it may write.
     pub writes: bool,
+    /// What its commands need to know about their connection.
+    pub origin: Origin,
     /// The work.
     pub work: Work,
 }
 
 impl Unit {
+    /// The flag of a unit whose origin is not the default one.
+    const HAS_ORIGIN: u8 = 1 << 4;
+
+    /// A unit with the default origin, whose reply is in RESP2.
+    pub fn new(slot: Option<u16>, writes: bool, work: Work) -> Self {
+        Unit { slot, resp3: false, writes, origin: Origin::default(), work }
+    }
+
     /// The key, if this is a `GET`.
     pub fn plain_get(&self) -> Option<&Bytes> {
         match &self.work {
@@ -48,7 +58,7 @@ impl Unit {
     /// Whether it is one script or function.
     #[doc(hidden)]
     pub fn is_script(&self) -> bool {
-        matches!(&self.work, Work::Command(args) if table::find(Origin::split(args).1).is_ok_and(table::Spec::is_script))
+        matches!(&self.work, Work::Command(args) if table::find(args).is_ok_and(table::Spec::is_script))
     }
 
     /// The keys that it names.
@@ -57,7 +67,7 @@ impl Unit {
             table::find(args).map(|spec| spec.keys(args).into_iter().cloned().collect()).unwrap_or_default()
         };
         match &self.work {
-            Work::Command(args) => of(Origin::split(args).1),
+            Work::Command(args) => of(args),
             Work::Transaction(watched, commands) => {
                 watched.iter().map(|(key, _)| key.clone()).chain(commands.iter().flat_map(|args| of(args))).collect()
             }
@@ -65,15 +75,20 @@ impl Unit {
         }
     }
 
-    /// Appends the unit to a batch: flags, slot plus one, and the work.
+    /// Appends the unit to a batch: flags, slot plus one, the origin unless it is the default, and the work.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let kind = match self.work {
             Work::Command(_) => 0,
             Work::Transaction(..) => 1,
             Work::Revisions(_) => 2,
         };
-        out.push(kind << 2 | u8::from(self.writes) << 1 | u8::from(self.resp3));
+        let has_origin = self.origin != Origin::default();
+        let origin_flag = if has_origin { Unit::HAS_ORIGIN } else { 0 };
+        out.push(origin_flag | kind << 2 | u8::from(self.writes) << 1 | u8::from(self.resp3));
         put_varint(out, self.slot.map_or(0, |slot| u64::from(slot) + 1));
+        if has_origin {
+            self.origin.encode(out);
+        }
         match &self.work {
             Work::Command(list) | Work::Revisions(list) => put_list(out, list),
             Work::Transaction(watched, commands) => {
@@ -92,7 +107,8 @@ impl Unit {
     pub fn decode(input: &mut Bytes) -> Option<Self> {
         let flags = input.try_get_u8().ok()?;
         let slot = u16::try_from(take_varint(input)?).ok().filter(|slot| *slot <= crate::SLOTS)?.checked_sub(1);
-        let work = match flags >> 2 {
+        let origin = if flags & Unit::HAS_ORIGIN == 0 { Origin::default() } else { Origin::decode(input)? };
+        let work = match (flags & !Unit::HAS_ORIGIN) >> 2 {
             0 => Work::Command(take_list(input)?),
             1 => {
                 let watched = (0..take_varint(input)?).map(|_| Some((take_bytes(input)?, take_varint(input)?)));
@@ -102,7 +118,7 @@ impl Unit {
             2 => Work::Revisions(take_list(input)?),
             _ => return None,
         };
-        Some(Unit { slot, resp3: flags & 1 != 0, writes: flags & 2 != 0, work })
+        Some(Unit { slot, resp3: flags & 1 != 0, writes: flags & 2 != 0, origin, work })
     }
 }
 

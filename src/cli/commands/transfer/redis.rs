@@ -80,7 +80,7 @@ async fn replay(client: &Client, key: Bytes, commands: Vec<Vec<Bytes>>) -> Resul
             if batch.len() > 1 && batch.len() + args.iter().map(Bytes::len).sum::<usize>() > BATCH_BYTES {
                 break;
             }
-            Unit { slot, resp3: false, writes: true, work: Work::Command(args.clone()) }.encode(&mut batch);
+            Unit::new(slot, true, Work::Command(args.clone())).encode(&mut batch);
         }
         let op = Op::Redis(redis::RedisBatch::for_key(key.clone(), batch.into()));
         let reply = client.execute(op, CallOptions::default()).await.map_err(|error| error.at(&location))?;

@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
     pub(super) fn open(cx: &'a Context<'a>, key: &Bytes) -> Result<Self> {
         let tree = cx.open(key, Kind::Hash)?;
         // No write marks the moment at which a field expires.
-        if tree.further > 0 && cx.origin.get().is_some_and(|origin| origin.is_tracking) {
+        if tree.further > 0 && cx.origin.is_tracking {
             cx.effects.borrow_mut().push(Effect::Publish(vec![UNCACHEABLE.into(), key.clone()]));
         }
         Ok(Fields { cx, tree })

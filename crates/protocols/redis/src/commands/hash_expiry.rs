@@ -39,10 +39,6 @@ fn scale_and_base(cx: &Context, name: &str) -> (u64, u64) {
 }
 
 pub(crate) fn hexpire(cx: &Context, args: &[Bytes]) -> Result<Reply> {
-    ensure(
-        cx.origin.get().is_some(),
-        refuse("ERR fields that expire need every peer of the grid to run this release"),
-    )?;
     let (name, hash) = (word(&args[0]), Fields::open(cx, &args[1])?);
     let (scale, base) = scale_and_base(cx, &name);
     let time = u64::try_from(int(&args[2])?).map_err(|_| fail("ERR invalid expire time, must be >= 0"))?;

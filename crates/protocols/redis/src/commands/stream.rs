@@ -168,10 +168,7 @@ impl Trim {
     }
 
     fn announce(&self, cx: &Context, stream: &mut Tree) -> Result<u64> {
-        let removed = self.apply(
-            stream,
-            cx.origin.get().and_then(|origin| origin.trim_block).map_or(TRIM_BLOCK, |block| block.get().into()),
-        )?;
+        let removed = self.apply(stream, cx.origin.trim_block.map_or(TRIM_BLOCK, |block| block.get().into()))?;
         if removed > 0 {
             cx.note(|| Change::Further(b't', "xtrim"));
         }

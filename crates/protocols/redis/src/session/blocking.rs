@@ -173,7 +173,7 @@ impl<H: Host> Session<H> {
         };
         let work =
             Work::Transaction(Vec::new(), target.keys.iter().map(|key| vec!["type".into(), key.clone()]).collect());
-        let unit = Unit { slot: target.slot, resp3: false, writes: false, work };
+        let unit = Unit::new(target.slot, false, work);
         let types = decoded(&self.execute_on(target, unit).await.reply)?;
         let name = |at: usize| types.items().get(at).and_then(Reply::bytes).cloned().unwrap_or_default();
         Ok((seen, (0..target.keys.len()).map(name).collect()))

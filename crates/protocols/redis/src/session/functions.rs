@@ -60,7 +60,7 @@ impl<H: Host> Session<H> {
         let name = Library::name_in(code)?;
         self.require_format_3("functions").await?;
         let work = Work::Command(vec!["fcall_ro".into(), call_of(b"", code), "0".into()]);
-        let listed = decoded(&self.execute_one(Unit { slot: None, resp3: false, writes: false, work }).await.reply)?;
+        let listed = decoded(&self.execute_one(Unit::new(None, false, work)).await.reply)?;
         let function = |item: &Reply| {
             let mut parts = item.items().iter().filter_map(Reply::bytes).cloned();
             Function {

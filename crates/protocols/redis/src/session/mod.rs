@@ -216,19 +216,16 @@ impl<H: Host> Session<H> {
     }
 
     fn unit(&self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) -> Unit {
-        let mut work = Work::Command(args);
-        self.attach_origin(&mut work, spec.writes(), spec.needs_origin(self.cached.is_some()));
-        Unit { slot, resp3: self.resp3, writes: spec.writes(), work }
+        Unit { slot, resp3: self.resp3, writes: spec.writes(), origin: self.origin(), work: Work::Command(args) }
     }
 
-    /// The hub has these settings only at format version 3.
-    fn attach_origin(&self, work: &mut Work, writes: bool, is_needed: bool) {
+    fn origin(&self) -> Origin {
         let hub = self.host.hub();
-        let (notifications, trim_block) =
-            (hub.notifications(), NonZeroU16::new(hub.trim_block.load(Ordering::Relaxed)));
-        if writes && (notifications.are_on() || trim_block.is_some()) || is_needed && self.has_format_3 {
-            let (database, is_tracking) = (self.database, self.cached.is_some());
-            Origin { database, notifications, is_tracking, trim_block }.attach(work);
+        Origin {
+            database: self.database,
+            notifications: hub.notifications(),
+            is_tracking: self.cached.is_some(),
+            trim_block: NonZeroU16::new(hub.trim_block.load(Ordering::Relaxed)),
         }
     }
 

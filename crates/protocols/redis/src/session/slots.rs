@@ -141,12 +141,7 @@ impl<H: Host> Session<H> {
     pub(super) async fn revisions(&mut self, keys: &[Bytes]) -> Result<Vec<(Bytes, u64)>> {
         let mut by_slot = BTreeMap::<u16, Vec<Bytes>>::new();
         keys.iter().for_each(|key| by_slot.entry(slot_of(key)).or_default().push(key.clone()));
-        let read = |(slot, keys): (&u16, &Vec<Bytes>)| Unit {
-            slot: Some(*slot),
-            resp3: false,
-            writes: false,
-            work: Work::Revisions(keys.clone()),
-        };
+        let read = |(slot, keys): (&u16, &Vec<Bytes>)| Unit::new(Some(*slot), false, Work::Revisions(keys.clone()));
         let mut found = Vec::new();
         for (answer, keys) in
             self.host.execute(by_slot.iter().map(read).collect()).await.iter().zip(by_slot.into_values())

@@ -74,9 +74,8 @@ impl<H: Host> Session<H> {
         if !slots.is_empty() || data().next().is_some() {
             let writes = data().any(|(spec, _)| spec.writes());
             data().for_each(|(spec, args)| self.track(spec, args));
-            let mut work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
-            self.attach_origin(&mut work, writes, data().any(|(spec, _)| spec.needs_origin(self.cached.is_some())));
-            let unit = Unit { slot: slots.first().copied(), resp3: self.resp3, writes, work };
+            let work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
+            let unit = Unit { slot: slots.first().copied(), resp3: self.resp3, writes, origin: self.origin(), work };
             let kept = unit.slot.is_none().then(|| unit.clone());
             let answer = if spans { self.execute_spanning(unit).await } else { self.execute_one(unit).await };
             results = self.follow_up(kept, answer).await;

@@ -49,7 +49,7 @@ fn pages_have_golden_bytes() {
 fn units_and_answers_have_golden_bytes() {
     let work = Work::Transaction(vec![("w".into(), 5)], vec![words("get k")]);
     let mut out = Vec::new();
-    Unit { slot: Some(200), resp3: true, writes: false, work }.encode(&mut out);
+    Unit { resp3: true, ..Unit::new(Some(200), false, work) }.encode(&mut out);
     assert_eq!(out, b"\x05\xc9\x01\x01\x01w\x05\x01\x02\x03get\x01k");
     let block = Effect::Block { timeout_ms: 9, revision: 8, retry: words("b") };
     out.clear();
@@ -60,12 +60,13 @@ fn units_and_answers_have_golden_bytes() {
 
 #[test]
 fn an_origin_has_golden_bytes() {
-    let (notifications, mut work) =
-        (crate::notifications::Classes::parse(b"Egx").unwrap(), Work::Command(words("del k")));
-    crate::origin::Origin { database: 3, notifications, is_tracking: true, trim_block: 2.try_into().ok() }
-        .attach(&mut work);
-    assert_eq!(work, Work::Command(words(r#""\x00origin" "\x03\x10\x41\x01\x00\x02" del k"#)));
-    assert_eq!(Unit { slot: None, resp3: false, writes: true, work }.keys(), ["k"]);
+    let notifications = crate::notifications::Classes::parse(b"Egx").unwrap();
+    let origin = crate::origin::Origin { database: 3, notifications, is_tracking: true, trim_block: 2.try_into().ok() };
+    let unit = Unit { origin, ..Unit::new(None, true, Work::Command(words("del k"))) };
+    let mut out = Vec::new();
+    unit.encode(&mut out);
+    assert_eq!(out, b"\x12\0\x03\x10\x41\x01\0\x02\x02\x03del\x01k");
+    assert_eq!(Unit::decode(&mut out.into()), Some(unit));
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn a_batch_has_the_source_of_a_script_once() {
     use crate::unit::{Repeated, Unit, Work};
     let run = |letter: &str, key: &'static str| {
         let args = vec!["eval".into(), letter.repeat(600).into(), "1".into(), key.into()];
-        Unit { slot: Some(1), resp3: false, writes: true, work: Work::Command(args) }
+        Unit::new(Some(1), true, Work::Command(args))
     };
     let (units, mut batch) = ([run("x", "a"), run("y", "b"), run("x", "c"), run("y", "d")], Vec::new());
     let (mut sent, mut received) = (Repeated::default(), Repeated::default());

@@ -65,7 +65,7 @@ fn a_blocked_read_of_a_stream_fixes_its_position() {
     let mut client = Client::new();
     client.text("xadd s 5-1 f v");
     let work = Work::Command(words("xread block 70 streams s $"));
-    let answer = client.store().run(&Unit { slot: Some(slot_of(b"s")), resp3: false, writes: false, work });
+    let answer = client.store().run(&Unit::new(Some(slot_of(b"s")), false, work));
     assert_eq!(
         answer.effects,
         [Effect::Block { timeout_ms: 70, revision: 1, retry: words("xread block 70 streams s 5-1") }]
@@ -119,7 +119,7 @@ fn scripts_are_confined_and_limited() {
     let hog = "redis.call('set', 'a', 1) pcall(string.rep, 'x', 1e8) return 1";
     assert_eq!(eval(&mut client, hog, "1 a") + &client.text("exists a"), "-ERR aborted:0");
     let endless = ["eval", "while true do pcall(function() while true do end end) end", "0"].map(Bytes::from);
-    let unit = Unit { slot: None, resp3: false, writes: true, work: Work::Command(endless.to_vec()) };
+    let unit = Unit::new(None, true, Work::Command(endless.to_vec()));
     let environment = Environment { budget: 1 << 20, interrupt: Some(Arc::new(true.into())), ..Environment::default() };
     assert_eq!(execute(&Store::default(), &environment, &unit), None);
 }
@@ -141,7 +141,7 @@ fn a_script_stops_inside_library_functions() {
             .to_owned(),
     ] {
         let work = Work::Command(vec!["eval".into(), script.clone().into(), "0".into()]);
-        let (unit, flag) = (Unit { slot: None, resp3: false, writes: true, work }, Arc::new(AtomicBool::new(false)));
+        let (unit, flag) = (Unit::new(None, true, work), Arc::new(AtomicBool::new(false)));
         let environment = Environment { budget: 1 << 20, interrupt: Some(flag.clone()), ..Environment::default() };
         std::thread::scope(|scope| {
             scope.spawn(|| {

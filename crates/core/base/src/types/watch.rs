@@ -160,8 +160,11 @@ const ORIGIN: [PartitionId; 3] = [PartitionId(u32::MAX - 2), PartitionId(u32::MA
 /// does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
+    /// The peer.
     pub node: NodeId,
+    /// Its incarnation at that time.
     pub incarnation: Incarnation,
+    /// How far its log was.
     pub log_position: u64,
 }
 

@@ -126,7 +126,7 @@ impl TransactionContext {
         }
         let place = place(map, key.as_ref());
         let get = Op::Get { map: place.0.clone(), key: place.1.clone() };
-        let reply = self.client.execute_at(get.into(), Default::default(), ReadLevel::Linearizable).await?;
+        let reply = self.client.execute_at(get, Default::default(), ReadLevel::Linearizable).await?;
         let ReplyBody::Entry(entry) = reply.body else { return Err(crate::ops::unexpected(&reply)) };
         Ok(self.buffer().read.entry(place).or_insert(entry).clone())
     }

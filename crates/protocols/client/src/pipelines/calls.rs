@@ -2,7 +2,7 @@
 
 use super::Pipelines;
 use crate::core::Peer;
-use crate::peers::{GridChannel, error_of};
+use crate::peers::GridChannel;
 use crate::retry::{Delivery, Failure, Order, Policy, Stage, Timeout, Turn};
 use crate::security::is_refusal;
 use futures::future::BoxFuture;

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use grid_proto::keystead::v1;
 use grid_proto::keystead::v1::access_client::AccessClient;
 use keystead_base::clock::Instant;
-use keystead_base::error::{Code, Error, Result};
+use keystead_base::error::{Error, Result};
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;

@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Any, Self
 
 from keystead import _pb as pb
-from keystead._failure import OUTCOME_UNKNOWN, UNREACHABLE, AttemptError, lost
+from keystead._failure import OUTCOME_UNKNOWN, UNREACHABLE, AttemptError
 from keystead._records import Column as Column
 from keystead._records import Row as Row
 from keystead._records import RowChange as RowChange

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Writes data/889cc2e-view.tar.gz: the savepoint of a materialized view whose column has another type since 0.1.2.
 #
-#   write-view.sh PROGRAM_OF_889cc2e
+#   889cc2e-view.sh PROGRAM_OF_889cc2e
 set -euo pipefail
 program=$(realpath "$1") archive=$(realpath "$(dirname "$0")/../data")/889cc2e-view.tar.gz
 work=$(mktemp -d)

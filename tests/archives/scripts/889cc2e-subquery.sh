@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Writes data/889cc2e-subquery.tar.gz: the savepoint of a job whose statement is planned differently since 0.1.2.
 #
-#   write-subquery.sh PROGRAM_OF_889cc2e
+#   889cc2e-subquery.sh PROGRAM_OF_889cc2e
 set -euo pipefail
 program=$(realpath "$1") archive=$(realpath "$(dirname "$0")/../data")/889cc2e-subquery.tar.gz
 work=$(mktemp -d)

@@ -2,7 +2,7 @@
 # Writes a data directory, savepoints and a backup with a given program, and archives them with what that program
 # printed before and after it continued from them.
 #
-#   tests/compat/v0_1_1/write-data.sh old/keystead tests/compat/data/889cc2e.tar.gz
+#   tests/archives/scripts/889cc2e.sh old/keystead tests/archives/data/889cc2e.tar.gz
 #
 # The archive holds:
 #   data/, savepoints/JOB/, backup/     what the program stored

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Writes a data directory with a given program, and archives it with what that program printed about it.
 #
-#   tests/compat/write-data.sh PROGRAM ARCHIVE [OPTION OF start]...
-#   tests/compat/write-data.sh old/keystead tests/compat/data/f7716fa-fjall.tar.gz --backend fjall --memory-limit 16MiB
+#   tests/archives/scripts/maps.sh PROGRAM ARCHIVE [OPTION OF start]...
+#   tests/archives/scripts/maps.sh old/keystead tests/archives/data/f7716fa-fjall.tar.gz --backend fjall --memory-limit 16MiB
 set -euo pipefail
 program=$1 archive=$2 options=("${@:3}")
 work=$(mktemp -d)

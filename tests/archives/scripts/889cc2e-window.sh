@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Writes data/889cc2e-window.tar.gz: the savepoint of a job whose named window 0.1.1 ignored.
 #
-#   write-window.sh PROGRAM_OF_889cc2e
+#   889cc2e-window.sh PROGRAM_OF_889cc2e
 set -euo pipefail
 program=$(realpath "$1") archive=$(realpath "$(dirname "$0")/../data")/889cc2e-window.tar.gz
 work=$(mktemp -d)

@@ -1,0 +1,185 @@
+//! Unpacks an archive, starts peers on it, and compares what commands print with what the release printed.
+#![cfg_attr(not(all(feature = "sql", target_os = "linux")), allow(dead_code))]
+
+use crate::common::{TIMEOUT, addresses, free_ports};
+use keystead_base::clock::{self, Instant};
+use keystead_testkit::{PeerProcess, StartOptions};
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+use tempfile::TempDir;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_keystead");
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// An unpacked archive. It is the working directory of its peers and commands.
+pub(crate) struct Archive {
+    peers: Vec<PeerProcess>,
+    dir: TempDir,
+    /// One for each of up to three peers. Commands go to the first.
+    addresses: Vec<String>,
+    redis: String,
+    /// Further options of `keystead start`; at first those in the archive's file `options`.
+    pub(crate) options: Vec<String>,
+}
+
+impl Archive {
+    /// Unpacks `data/NAME.tar.gz`.
+    pub(crate) fn unpack(name: &str) -> Self {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/archives/data/{name}.tar.gz"));
+        let dir = tempfile::tempdir().unwrap();
+        tar::Archive::new(flate2::read::GzDecoder::new(fs::File::open(path).unwrap())).unpack(dir.path()).unwrap();
+        let options = fs::read_to_string(dir.path().join("options")).unwrap_or_default();
+        let options = options.split_whitespace().map(str::to_owned).collect();
+        let mut addresses = addresses(&free_ports(4));
+        let redis = addresses.pop().unwrap();
+        Archive { peers: Vec::new(), dir, addresses, redis, options }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    pub(crate) fn text(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    }
+
+    /// The names in one of the archive's folders, in order. There is at least one.
+    pub(crate) fn names_in(&self, folder: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.path(folder)).unwrap();
+        let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        assert!(!names.is_empty(), "{folder} is empty in the archive");
+        names.sort();
+        names
+    }
+
+    /// Kills the peers that run, and starts one on an archived data directory.
+    pub(crate) async fn start(&mut self, data: &str) {
+        self.start_peers(&[data], &[]).await;
+    }
+
+    /// Kills the peers that run, and starts a new grid of one.
+    pub(crate) async fn start_empty(&mut self, partitions: u32) {
+        self.start_peers(&["new"], &["--partitions", &partitions.to_string()]).await;
+    }
+
+    /// Kills the peers that run, and starts `n1`, `n2`, ... on these data directories.
+    pub(crate) async fn start_peers(&mut self, directories: &[&str], options: &[&str]) {
+        self.peers.clear();
+        let seeds = if directories.len() > 1 { &self.addresses[..] } else { &[] };
+        for (index, directory) in directories.iter().enumerate() {
+            let name = format!("n{}", index + 1);
+            let data = self.path(directory);
+            let mut command = Command::new(PROGRAM);
+            StartOptions { name: Some(&name), listen: &self.addresses[index], http: None, seeds, data: &data }
+                .apply(&mut command);
+            if index == 0 {
+                command.args(["--redis", &self.redis]);
+            }
+            // The tests may run in a container.
+            command.env("KEYSTEAD_MEMORY_LIMIT", "none");
+            command.args(&self.options).args(options).current_dir(&self.dir);
+            self.peers.push(PeerProcess::spawn(&mut command, &self.path("log")).unwrap());
+        }
+        self.until_ready().await;
+    }
+
+    async fn until_ready(&mut self) {
+        let give_up = Instant::now() + TIMEOUT;
+        while !self.output(&["members", "--wait", "5"]).status.success() {
+            let has_exited = self.peers.iter_mut().any(|peer| peer.try_wait().unwrap().is_some());
+            assert!(!has_exited && Instant::now() < give_up, "the grid is not ready: {}", self.text("log"));
+            clock::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A command without credentials.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(PROGRAM);
+        command.args(arguments).args(["--endpoint", &self.addresses[0], "--timeout", "60"]);
+        command.current_dir(&self.dir).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs a command, as `root` if the archive has users. A grid without users ignores the token.
+    pub(crate) fn output(&self, arguments: &[&str]) -> Output {
+        let mut command = self.command(arguments);
+        if self.path("root.token").exists() {
+            command.args(["--token-file", "root.token"]);
+        }
+        command.output().unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns what it printed.
+    pub(crate) fn run(&self, arguments: &[&str]) -> String {
+        let output = self.output(arguments);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{arguments:?}: {error}\n{}", self.text("log"));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Waits until a command prints the lines of an archived file, in any order.
+    pub(crate) async fn until_it_prints(&self, arguments: &[&str], file: &str) {
+        let released = self.text(file);
+        assert!(!released.is_empty(), "{file} is empty in the archive");
+        let give_up = Instant::now() + TIMEOUT;
+        loop {
+            let output = self.output(arguments);
+            let now = String::from_utf8_lossy(&output.stdout);
+            if sorted_lines(&now) == sorted_lines(&released) {
+                return;
+            }
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                Instant::now() < give_up,
+                "{arguments:?} prints\n{now}{error}\nand not\n{released}\n{}",
+                self.text("log")
+            );
+            clock::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until each command in the file `probes` prints what the file of its number in `folder` has. A folder may
+    /// have a `probes` of its own.
+    pub(crate) async fn assert_probes(&self, folder: &str) {
+        let own = format!("{folder}/probes");
+        let probes = self.text(if self.path(&own).exists() { &own } else { "probes" });
+        for (number, probe) in probes.lines().enumerate() {
+            self.until_it_prints(&arguments_of(probe), &format!("{folder}/{number}")).await;
+        }
+    }
+
+    /// Sends the Redis commands in `NAME.commands`, and compares the replies with `NAME.replies`.
+    pub(crate) fn assert_redis_replies(&self, name: &str) {
+        let mut socket = TcpStream::connect(&self.redis).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let token = fs::read_to_string(self.path("root.token")).unwrap_or_else(|_| "none".to_owned());
+        let script = format!("AUTH root {}\n{}QUIT\n", token.trim(), self.text(&format!("{name}.commands")));
+        socket.write_all(script.as_bytes()).unwrap();
+        let mut replies = String::new();
+        socket.read_to_string(&mut replies).unwrap();
+        let (_login, replies) = replies.split_once("\r\n").unwrap();
+        assert_eq!(replies, self.text(&format!("{name}.replies")));
+    }
+
+    /// Moves each file `later.*` into the folder that the jobs watch.
+    pub(crate) fn add_later_input(&self) {
+        for name in self.names_in(".").iter().filter(|name| name.starts_with("later.")) {
+            fs::rename(self.path(name), self.path("in").join(name)).unwrap();
+        }
+    }
+}
+
+/// An archived command has tabs between its arguments.
+pub(crate) fn arguments_of(line: &str) -> Vec<&str> {
+    line.split('\t').collect()
+}
+
+fn sorted_lines(text: &str) -> Vec<&str> {
+    let mut lines: Vec<&str> = text.lines().collect();
+    lines.sort_unstable();
+    lines
+}

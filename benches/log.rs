@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 use keystead::clock::{self, Instant, SystemRandom, SystemThreads, ThreadKind, Threads};
-use keystead::storage::disk::StdDisk;
-use keystead::storage::log::{GroupLog, LogConfig, SharedLog};
 use keystead::types::GroupId;
+use keystead_storage::disk::StdDisk;
+use keystead_storage::log::{GroupLog, LogConfig, SharedLog};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;

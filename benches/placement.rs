@@ -4,9 +4,9 @@
 
 use keystead::clock::Instant;
 use keystead::config::Limits;
-use keystead::meta::{BootstrapPeer, BootstrapRecord, Liveness, MetaView, MoveLimits, bootstrap_rows, plan_moves};
-use keystead::ring::{RingNode, place};
 use keystead::types::{GridId, NodeId};
+use keystead_meta::ring::{RingNode, place};
+use keystead_meta::{BootstrapPeer, BootstrapRecord, Liveness, MetaView, MoveLimits, bootstrap_rows, plan_moves};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -6,8 +6,6 @@
 //! only its results are replicated. This module does not write state, commit, or depend on Raft, and user code never
 //! runs on the Raft, network or log threads.
 
-#[doc(hidden)]
-pub use keystead_partition::compute::GoOn;
 pub use keystead_partition::compute::{
     CancellationCheck, Cursor, Entries, JobContext, JobGrid, JobIdentity, JobProgress, MAX_TEXT, PartitionContext,
     PartitionScan, Reduced, Registry, Replicated, ResultMap, RunnerConfig, RunnerStats, RunningJob, Scatter,

@@ -40,7 +40,6 @@
 pub mod cli;
 pub mod client;
 pub mod clock;
-mod compat;
 pub mod compute;
 pub mod config;
 pub mod connectors;
@@ -56,27 +55,3 @@ pub use client::{Client, TypedMap};
 pub use compute::{TaskContext, TaskError};
 pub use error::{Error, Result};
 pub use grid::{Grid, GridBuilder};
-#[doc(hidden)]
-pub use keystead_api as api;
-#[doc(hidden)]
-pub use keystead_base::failpoint;
-#[doc(hidden)]
-pub use keystead_base::planted;
-#[doc(hidden)]
-pub use keystead_meta as meta;
-#[doc(hidden)]
-pub use keystead_meta::ring;
-#[doc(hidden)]
-pub use keystead_net as net;
-#[doc(hidden)]
-pub use keystead_net::membership;
-#[doc(hidden)]
-pub use keystead_node as node;
-#[doc(hidden)]
-pub use keystead_node::access;
-#[doc(hidden)]
-pub use keystead_partition as partition;
-#[doc(hidden)]
-pub use keystead_raft as raft;
-#[doc(hidden)]
-pub use keystead_storage as storage;

@@ -9,7 +9,5 @@ pub use keystead_base::types::{
     TaskPayload, Value, ValueCodec, WatchEvent, WatchKeys, WatchKind, WatchMessage, WatchRequest, WatchStart,
     WatchToken, affinity_of, check_ttl, msgpack, read_value, rewrite_value, slot_of, whole_ms, write_value,
 };
-#[doc(hidden)]
-pub use keystead_base::types::{Lately, MAX_GIVEN_UP, Reach, Took};
 
 pub(crate) use keystead_base::types::*;

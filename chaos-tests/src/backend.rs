@@ -7,8 +7,8 @@ use crate::disk::Mount;
 use crate::disk::database::{Batch, Tree};
 use bytes::Bytes;
 use keystead::error::{Code, Error, Result};
-use keystead::storage::backend::{ReplicaKey, Rows, StateBackend};
 use keystead::types::GroupId;
+use keystead_storage::backend::{ReplicaKey, Rows, StateBackend};
 use std::io;
 
 /// Rows per batch: few, so that a checkpoint can be cut short in many places.
@@ -218,8 +218,8 @@ mod tests {
     use super::*;
     use crate::dice::Dice;
     use crate::disk::SimDisk;
-    use keystead::storage::backend::DurableBackend;
-    use keystead::storage::backend::conformance::{self, Model};
+    use keystead_storage::backend::DurableBackend;
+    use keystead_storage::backend::conformance::{self, Model};
     use std::collections::BTreeSet;
     use std::path::Path;
     use std::sync::Arc;

@@ -6,7 +6,7 @@
 
 use anyhow::{Context, bail};
 use clap::Args;
-use keystead::planted::Bug;
+use keystead_base::planted::Bug;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -155,7 +155,7 @@ fn named(name: &str) -> anyhow::Result<Bug> {
 
 #[cfg(feature = "faults")]
 fn choose(bug: Bug) -> anyhow::Result<()> {
-    keystead::planted::choose(bug);
+    keystead_base::planted::choose(bug);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The network between simulated nodes: streams and gossip datagrams over turmoil.
 //!
-//! Implements `keystead::net::Network` and chitchat's `Transport` with turmoil sockets that block while the node's gate
+//! Implements `keystead_net::Network` and chitchat's `Transport` with turmoil sockets that block while the node's gate
 //! is shut. turmoil does not retransmit, so a stream that loses bytes in a network partition stalls permanently.
 
 mod datagrams;

@@ -5,22 +5,16 @@ use super::commands::entries::{key_bytes, value_of};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::types::{Condition, MapDescriptor, Op, Reply, ReplyBody, ValueCodec, check_ttl, whole_ms};
-use std::time::Duration;
 
 /// Adds to the counter. The reply is that of an increment.
-pub(super) async fn increment(
-    client: &Client,
-    args: &IncrArgs,
-    map: Option<&MapDescriptor>,
-    ttl: Option<Duration>,
-) -> Result<Reply> {
+pub(super) async fn increment(client: &Client, args: &IncrArgs, map: Option<&MapDescriptor>) -> Result<Reply> {
     let (name, key) = (args.map.clone(), key_bytes(&args.key, map)?);
     let send = |op: Op| client.write_with(op, Some(ValueCodec::Utf8), args.affinity.options());
     let add = Op::Increment { map: name.clone(), key: key.clone(), delta: args.delta };
     // The peer refuses an increment in any other map, but would accept the put below.
     let holds_numbers =
         map.is_none_or(|map| matches!(map.value_codec, ValueCodec::Utf8 | ValueCodec::I64) || map.takes_any_codec());
-    let ttl_ms = ttl.map(whole_ms).filter(|_| holds_numbers);
+    let ttl_ms = args.ttl.map(whole_ms).filter(|_| holds_numbers);
     let Some(ttl) = ttl_ms else { return send(add).await };
     check_ttl(ttl)?;
 

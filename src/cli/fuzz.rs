@@ -61,8 +61,8 @@ fn shown_value() {
 fn typed_pair() {
     Fuzz::new("typed_pair", ["k=3", "{7}:a=b=absent", "=", "k"]).words(&["=", "absent", "-1", "+"]).run(|input| {
         let text = String::from_utf8_lossy(input);
-        let check = super::commands::scan_args::check(&text);
-        let pair = super::commands::scan_args::pair(&text);
+        let check = super::args::scan::check(&text);
+        let pair = super::args::scan::pair(&text);
         assert!(pair.as_ref().is_ok_and(|(key, value)| format!("{key}={value}") == text) || !text.contains('='));
         check.map_or_else(|_| "none".to_owned(), |(_, revision)| format!("{}", revision.is_some()))
     });

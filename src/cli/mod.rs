@@ -4,28 +4,26 @@
 //! for success, 1 for failure, 2 for a usage error and 3 for not found. All access to a grid goes through
 //! [`crate::client`], except that `start` runs a node.
 
-pub mod args;
-pub(crate) mod commands;
+mod args;
+mod commands;
 mod completions;
 mod connect;
 mod counter;
-pub(crate) mod demo;
-pub(crate) mod dev;
+mod demo;
+mod dev;
 #[cfg(test)]
 mod fuzz;
 mod help;
 mod local;
-pub(crate) mod parse;
+mod parse;
 mod remote;
 mod render;
 mod security;
 mod signals;
-pub(crate) mod tree;
+mod tree;
 
 #[cfg(test)]
 mod tests;
-
-pub use crate::compat::cli::execute;
 
 use crate::error::{Code, Error};
 use clap::error::ErrorKind;

@@ -18,7 +18,7 @@ pub(crate) fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
     let matches = definition.try_get_matches_from_mut(arguments)?;
     let command = Command::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
     if let (Command::Bench(bench), Some((_, given))) = (&command, matches.subcommand()) {
-        bench.args.load.refuse_unused(given).map_err(|error| error.format(&mut definition))?;
+        bench.args.refuse_unused(given).map_err(|error| error.format(&mut definition))?;
     }
     Ok(command)
 }

@@ -20,15 +20,3 @@ pub(crate) struct RemoteGroup<C: Subcommand> {
     #[command(flatten)]
     pub(super) security: SecurityArgs,
 }
-
-impl<A: Args> From<A> for Remote<A> {
-    fn from(args: A) -> Self {
-        Remote { args, security: SecurityArgs::default() }
-    }
-}
-
-impl<C: Subcommand> From<C> for RemoteGroup<C> {
-    fn from(args: C) -> Self {
-        RemoteGroup { args, security: SecurityArgs::default() }
-    }
-}

@@ -1,22 +1,24 @@
 //! Parsing, output and exit statuses of the commands, against a grid in memory.
 
-use super::args::{Cli, Command};
+use super::tree::Command;
 use super::*;
-use crate::api::testing::{FakePeer, World};
 use crate::error::{Code, Result};
 use crate::types::{KeyCodec, ValueCodec};
-use clap::Parser;
+use keystead_api::testing::{FakePeer, World};
+
+fn try_parse(arguments: &[&str]) -> std::result::Result<Command, clap::Error> {
+    parse::parse(std::iter::once("keystead").chain(arguments.iter().copied()).map(OsString::from).collect())
+}
 
 fn parse(arguments: &[&str]) -> Command {
-    let all = std::iter::once("keystead").chain(arguments.iter().copied());
-    Cli::try_parse_from(all).unwrap_or_else(|error| panic!("{arguments:?}: {error}")).command
+    try_parse(arguments).unwrap_or_else(|error| panic!("{arguments:?}: {error}"))
 }
 
 async fn run_at(address: &str, arguments: &[&str]) -> Result<String> {
     let mut all = arguments.to_vec();
     all.extend(["--endpoint", address]);
     let mut out = Vec::new();
-    execute(parse(&all), &mut out).await?;
+    parse(&all).run(&mut out).await?;
     Ok(String::from_utf8(out).expect("text"))
 }
 
@@ -71,10 +73,10 @@ fn wrong_usage_is_status_2_and_help_is_0() {
 #[test]
 fn values_may_start_with_a_hyphen_and_endpoints_are_a_list() {
     let Command::Put(put) = parse(&["put", "m", "-k", "-5", "--endpoint", "a:1,b:2"]) else { panic!("put") };
-    assert_eq!((put.key.as_str(), put.value.as_str()), ("-k", "-5"));
-    assert_eq!(put.connection.endpoint, ["a:1", "b:2"]);
+    assert_eq!((put.args.key.as_str(), put.args.value.as_deref()), ("-k", Some("-5")));
+    assert_eq!(put.args.connection.endpoint, ["a:1", "b:2"]);
     let Command::Incr(incr) = parse(&["incr", "m", "k", "-5"]) else { panic!("incr") };
-    assert_eq!(incr.delta, -5);
+    assert_eq!(incr.args.delta, -5);
     let Command::Demo(demo) = parse(&["demo"]) else { panic!("demo") };
     assert_eq!((demo.rate, demo.events), (2000, 50_000));
 }
@@ -103,7 +105,7 @@ fn start_gathers_its_configuration() {
         "--http",
         "127.0.0.1:7481",
     ];
-    let Ok(tree::Command::Start(start)) = parse::parse(arguments.map(OsString::from).into()) else { panic!("start") };
+    let Ok(Command::Start(start)) = parse::parse(arguments.map(OsString::from).into()) else { panic!("start") };
     let variable = |name: &str| (name == "KEYSTEAD_REPLICAS").then(|| "5".to_owned());
     let config = super::commands::start::configuration(&start, &variable).expect("good").config;
     assert_eq!((config.partitions, config.replicas, config.seeds.len()), (16, 5, 2));
@@ -230,7 +232,7 @@ async fn an_affinity_decides_where_an_entry_lives() {
     let of_m = seen.iter().filter(|request| request.op.map() == Some("m"));
     let affinities: Vec<_> = of_m.map(|request| request.affinity.as_deref()).collect();
     assert_eq!(affinities, [Some(&b"customer-7"[..]); 5]);
-    let local = Cli::try_parse_from(["keystead", "get", "m", "k", "--local", "--affinity", "x"]);
+    let local = try_parse(&["get", "m", "k", "--local", "--affinity", "x"]);
     assert!(local.is_err(), "every peer has a copy of all of a replicated map");
 }
 
@@ -260,7 +262,7 @@ async fn conditions_transactions_and_whole_maps() {
     let page = at(&["scan", "m", "--limit", "1"]).await.expect("a page");
     let token = page.trim().rsplit(' ').next().expect("a token").to_owned();
     assert_eq!(run_at(&address, &["scan", "m", "--token", &token]).await.expect("the rest"), "{t}b\ty=z\n");
-    assert!(Cli::try_parse_from(["keystead", "scan", "m", "--token", "zz"]).is_err());
+    assert!(try_parse(&["scan", "m", "--token", "zz"]).is_err());
     assert!(at(&["size", "m"]).await.expect("sizes").starts_with("2 entries"));
     let maps = json(&at(&["maps", "--json"]).await.expect("lists"));
     assert_eq!((&maps[0]["name"], &maps[0]["entries"], &maps[0]["bytes"]), (&"m".into(), &2.into(), &12.into()));
@@ -326,7 +328,7 @@ async fn doctor_says_what_is_wrong_and_whether_anything_is() {
     let run = async |arguments: &[&str]| {
         let all: Vec<&str> = arguments.iter().copied().chain(["--endpoint", &address]).collect();
         let mut out = Vec::new();
-        let status = execute(parse(&all), &mut out).await.expect("an answer");
+        let status = parse(&all).run(&mut out).await.expect("an answer");
         (status, String::from_utf8(out).expect("text"))
     };
     let (status, page) = run(&["doctor"]).await;

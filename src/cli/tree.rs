@@ -7,7 +7,7 @@ use super::commands::security::{cert, token, user};
 use super::commands::sql;
 use super::commands::{
     apps, bench, commit, compute, doctor, entries, grid, jobs, maps, movement, pipeline, rebalance, recover, scan,
-    scan_args, start, task, transfer, watch,
+    start, task, transfer, watch,
 };
 use super::remote::{Remote, RemoteGroup};
 use super::{args, completions, demo, dev};
@@ -33,13 +33,13 @@ Example:
 )]
 pub(crate) enum Command {
     /// Start a peer
-    Start(Box<start::Start>),
+    Start(Box<args::StartArgs>),
     /// Run a local grid of three peers with a live table; type `kill 2` or `add`
-    Dev(dev::Dev),
+    Dev(args::DevArgs),
     /// Run a rolling total on three peers, kill one, add one, and verify every output
-    Demo(demo::Demo),
+    Demo(args::DemoArgs),
     /// Write an entry; the first write to a map creates it with utf8 keys and values
-    Put(Remote<entries::Put>),
+    Put(Remote<args::PutArgs>),
     /// Print an entry's value
     Get(Remote<args::KeyArgs>),
     /// Give an entry a new time to live
@@ -47,25 +47,25 @@ pub(crate) enum Command {
     /// Delete an entry
     Delete(Remote<args::DeleteArgs>),
     /// Add to a number and print the sum
-    Incr(Remote<entries::Incr>),
+    Incr(Remote<args::IncrArgs>),
     /// Check and write several entries of one slot atomically
-    Transact(Remote<scan_args::TransactArgs>),
+    Transact(Remote<args::TransactArgs>),
     /// Check and write any entries of any maps in one transaction
     Commit(Remote<commit::CommitArgs>),
     /// List the maps and their sizes
-    Maps(Remote<scan_args::MapsArgs>),
+    Maps(Remote<args::MapsArgs>),
     /// Create a map, optionally with limits and a time to live
     CreateMap(Remote<args::CreateMapArgs>),
     /// Print a map's entries
-    Scan(Remote<scan_args::FullScanArgs>),
+    Scan(Remote<args::ScanArgs>),
     /// Stream a map's changes
     Watch(Remote<args::WatchArgs>),
     /// Count a map's entries
-    Size(Remote<scan_args::SizeArgs>),
+    Size(Remote<args::SizeArgs>),
     /// Delete all entries of a map
-    Clear(Remote<scan_args::ClearArgs>),
+    Clear(Remote<args::ClearArgs>),
     /// Drop a map
-    Drop(Remote<scan_args::DropArgs>),
+    Drop(Remote<args::DropArgs>),
     /// Run SQL: streaming jobs, and queries over the grid
     #[cfg(feature = "sql")]
     Sql(Remote<sql::SqlArgs>),
@@ -138,15 +138,13 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  export KEYSTEAD_TOKEN=$(keystead token create ann --user ann)")]
     Token(RemoteGroup<token::TokenCommand>),
     /// Measure the throughput and latency of map operations, tasks or a pipeline
-    Bench(Remote<bench::Bench>),
+    Bench(Remote<args::BenchArgs>),
     /// Print the completion script for a shell
     Completions(completions::CompletionsArgs),
 }
 
 impl Command {
     /// Runs the command, which writes its output to `out`. The result is the exit status.
-    ///
-    /// The futures are boxed here, so that a caller in another crate does not compile them again.
     pub(crate) fn run<'a>(&'a self, out: &'a mut (dyn Write + Send)) -> BoxFuture<'a, Result<u8>> {
         match self {
             Self::Start(args) => running(start::run(args)),

@@ -3,7 +3,7 @@
 use super::GridBuilder;
 use crate::clock::{ThreadKind, run_on};
 use crate::error::{Code, Error, Result};
-use crate::node::Ports;
+use keystead_node::Ports;
 use keystead_security::access::AuditLog;
 use std::path::PathBuf;
 

@@ -1,19 +1,18 @@
 //! Configures and starts an embedded peer.
 
 use super::Grid;
-use crate::api;
 use crate::compute::{
     JobContext, PartitionContext, Registry, RunnerConfig, Scatter, TaskContext, TaskError, ThreadPoolRunner,
 };
 use crate::config::{Backend, Listeners, NodeConfig, Protocol, address_list, check_listeners, default_name};
 use crate::error::{Code, Error, Result};
-use crate::meta::TaskMark;
-use crate::net::open_files_limit;
-use crate::node::{Node, NodeParts, NodeSettings, Ports};
 use crate::stream::engine::Factory;
 use crate::stream::{self, Kinds, Pipeline};
 use futures::future::BoxFuture;
 use keystead_graph::job;
+use keystead_meta::TaskMark;
+use keystead_net::open_files_limit;
+use keystead_node::{Node, NodeParts, NodeSettings, Ports};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::any::type_name;
@@ -288,13 +287,6 @@ impl GridBuilder {
         self
     }
 
-    /// Does nothing.
-    #[deprecated(since = "0.1.2", note = "every peer accepts small limits")]
-    #[must_use]
-    pub fn allow_small_map_limits(self) -> Self {
-        self
-    }
-
     /// Starts the peer. It accepts connections when this returns; use `wait_ready` to wait for the grid.
     ///
     /// # Errors
@@ -354,14 +346,14 @@ impl GridBuilder {
         let tasks = Arc::new(ThreadPoolRunner::new(registry.clone(), ports.threads.clone(), RunnerConfig::default()));
         let limits = self.config.limits.clone();
         let audit_log = super::audit::open(self.audit_log, &ports).await?;
-        let access = crate::access::Options { insecure: self.config.insecure, audit_log };
+        let access = keystead_node::access::Options { insecure: self.config.insecure, audit_log };
         // The REST API calls the same services as gRPC clients do.
-        let mut services = crate::net::grpc::Routes::default();
+        let mut services = keystead_net::grpc::Routes::default();
         let routes = |node: Arc<Node>| {
             node.access.configure(access);
             self.secrets.attach(&node);
             let more = workers.attach(&node, sql.attach(&node, &limits));
-            api::routes_with_pipelines(node.clone(), node.pipelines.clone(), more, &limits)
+            keystead_api::routes_with_pipelines(node.clone(), node.pipelines.clone(), more, &limits)
                 .inspect(|routes| services = routes.clone())
         };
         let (partitions_given, savepoints) = (self.partitions_given, self.savepoints);
@@ -378,7 +370,7 @@ impl GridBuilder {
         let node = Node::start_from(parts, routes).await?;
         let stop_listeners = CancellationToken::new();
         let http = http.map(|bound| bound.serve(&node, services, &node.acceptor(), stop_listeners.clone()));
-        let in_process = Arc::new(api::InProcess::new(node.clone(), node.address(), &limits));
+        let in_process = Arc::new(keystead_api::InProcess::new(node.clone(), node.address(), &limits));
         let mut grid = Grid {
             node,
             ports,
@@ -401,7 +393,7 @@ impl GridBuilder {
 fn pipeline_kinds(registered: Vec<(String, Factory)>) -> Result<Kinds> {
     let mut kinds = Kinds::new();
     for (kind, factory) in registered {
-        api::wire::check_name("pipeline kind", &kind)?;
+        keystead_wire::check_name("pipeline kind", &kind)?;
         if kinds.insert(kind.clone(), factory).is_some() {
             let what = format!("the pipeline kind {kind:?} is registered twice");
             return Err(Error::new(Code::InvalidConfig, what).remedy("rename one of the two"));

@@ -1,13 +1,13 @@
 //! The HTTP listener: probes, metrics, the REST API and the console.
 
 use super::GridBuilder;
-use crate::api::rest::{self, Site};
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::error::{Code, Error, Result};
-use crate::net::grpc::Routes;
-use crate::net::{Acceptor, Listener, Network};
-use crate::node::Node;
+use keystead_api::rest::{self, Site};
+use keystead_net::grpc::Routes;
+use keystead_net::{Acceptor, Listener, Network};
+use keystead_node::Node;
 use keystead_web::guard::Hosts;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use super::{Grid, GridBuilder};
 use crate::config::{Listeners, Protocol};
 use crate::error::{Error, Result};
-use crate::net::{Listener, Network};
+use keystead_net::{Listener, Network};
 
 impl GridBuilder {
     /// Serves SQL over the Postgres wire protocol at this address; port 0 picks a free one. An address that is open to
@@ -43,7 +43,7 @@ impl Grid {
         match protocol {
             Protocol::Postgres => self.sql.serve_postgres(listener, self.stop_listeners.clone()),
 
-            Protocol::Redis => crate::node::redis::serve(self.node.clone(), listener, self.stop_listeners.clone()),
+            Protocol::Redis => keystead_node::redis::serve(self.node.clone(), listener, self.stop_listeners.clone()),
         }
     }
 }

@@ -17,7 +17,6 @@ pub use builder::GridBuilder;
 #[cfg(not(feature = "sql"))]
 use no_sql as sql;
 
-use crate::api::InProcess;
 use crate::client::{
     Client, ClientBuilder, ClientConfig, Codec, MapKey, RunningPipeline, SqlResult, SqlSession, TypedMap, TypedOptions,
     WatchBuilder,
@@ -25,9 +24,10 @@ use crate::client::{
 use crate::compute;
 use crate::config::Listeners;
 use crate::error::Result;
-use crate::node::{Ended, GridService, LocalEntry, Node, Ports};
 use crate::types::PartitionId;
 use bytes::Bytes;
+use keystead_api::InProcess;
+use keystead_node::{Ended, GridService, LocalEntry, Node, Ports};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;

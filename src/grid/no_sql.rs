@@ -3,10 +3,10 @@
 use crate::compute::Registry;
 use crate::config::Limits;
 use crate::error::Result;
-use crate::net::Listener;
-use crate::net::grpc::Routes;
-use crate::node::{Node, Ports};
 use crate::stream::Kinds;
+use keystead_net::Listener;
+use keystead_net::grpc::Routes;
+use keystead_node::{Node, Ports};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

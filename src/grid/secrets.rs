@@ -1,9 +1,9 @@
 //! Gives a peer's pipelines the secrets of its own grid.
 
 use super::GridBuilder;
-use crate::node::Node;
 use crate::stream::{Error, ErrorKind, Result};
 use keystead_meta::secrets::Origin;
+use keystead_node::Node;
 use keystead_secrets::{Secret, Secrets};
 use std::sync::{Arc, OnceLock, Weak};
 

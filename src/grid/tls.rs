@@ -2,9 +2,9 @@
 
 use super::GridBuilder;
 use crate::error::{Code, Error, Result};
-use crate::net::invalid_tls;
-use crate::net::{TlsMode, TlsNetwork};
-use crate::node::Ports;
+use keystead_net::invalid_tls;
+use keystead_net::{TlsMode, TlsNetwork};
+use keystead_node::Ports;
 use keystead_security::tls::{Files, PeerTls};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -9,9 +9,9 @@
 #![allow(clippy::disallowed_methods, clippy::expect_used)]
 
 use keystead::config::NodeConfig;
-use keystead::node::NodeSettings;
 use keystead::types::{KeyCodec, Value, ValueCodec};
 use keystead::{Client, Grid};
+use keystead_node::NodeSettings;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -65,7 +65,7 @@ async fn provoke(client: &Client) {
     let count = std::env::var(format!("{CHILD}_PARTITIONS")).ok().map(|count| count.parse().expect("a number"));
     // Of a change's steps, only the pieces repeat.
     let is_repeated = count.is_none() || point == STEPS_OF_A_CHANGE[0];
-    keystead::failpoint::arm(&point, if is_repeated { "2*off->return(crash)" } else { "return(crash)" })
+    keystead_base::failpoint::arm(&point, if is_repeated { "2*off->return(crash)" } else { "return(crash)" })
         .expect("armed");
     if let Some(count) = count {
         client.set_partitions(count).await.expect("begins");

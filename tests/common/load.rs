@@ -2,8 +2,8 @@
 
 use keystead::client::{CallOptions, Client};
 use keystead::clock::{self, Instant, JoinHandle};
-use keystead::ring::partition_of;
 use keystead::types::{Op, Value, slot_of};
+use keystead_meta::ring::partition_of;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

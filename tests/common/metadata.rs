@@ -1,10 +1,10 @@
 //! Changes a grid's metadata alone, to put a peer into states that are otherwise over in a moment.
 
 use keystead::Grid;
-use keystead::meta::partitions::{Range, TableRow};
-use keystead::meta::pipelines::{self, PipelineRow};
-use keystead::meta::{Row, RowChange};
 use keystead::types::{Condition, PartitionId};
+use keystead_meta::partitions::{Range, TableRow};
+use keystead_meta::pipelines::{self, PipelineRow};
+use keystead_meta::{Row, RowChange};
 
 /// Replaces all partitions by a new one: they are not sealed, and it never runs.
 pub async fn retire_unsealed(grid: &Grid, id: PartitionId) {

@@ -2,9 +2,9 @@
 
 use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::config::Backend;
-use keystead::net::{BoxIo, Listener, Network, TcpNetwork};
-use keystead::node::{GridService, Ports};
 use keystead::{Grid, GridBuilder};
+use keystead_net::{BoxIo, Listener, Network, TcpNetwork};
+use keystead_node::{GridService, Ports};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;

@@ -7,9 +7,9 @@ use keystead::clock;
 use keystead::compute::{TaskContext, TaskError};
 use keystead::config::NodeConfig;
 use keystead::error::Code;
-use keystead::node::GridService;
 use keystead::types::{AckLevel, Condition, Op, Value};
 use keystead::{Grid, GridBuilder};
+use keystead_node::GridService;
 use std::time::Duration;
 
 /// Adds to the number under the task's key and returns the sum.

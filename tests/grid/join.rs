@@ -12,12 +12,12 @@ use keystead::clock;
 use keystead::compute::{PartitionScan, ResultMap, Scatter, TaskError};
 use keystead::error::{Code, Retry};
 use keystead::grid::GridBuilder;
-use keystead::meta::MoveReason;
-use keystead::node::{
+use keystead::types::{JobId, JobInfo, JobState, KeyCodec, Op, TaskPayload, Value, ValueCodec};
+use keystead_meta::MoveReason;
+use keystead_node::{
     ComputeService, Ended, GridService, MemberState, PartitionInfo, ReplicaState, Scatter as ScatterCall,
     ScatterAnswer, ScatterEvent,
 };
-use keystead::types::{JobId, JobInfo, JobState, KeyCodec, Op, TaskPayload, Value, ValueCodec};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -222,7 +222,7 @@ async fn a_removed_peer_drops_its_replicas_and_is_refused_when_it_comes_back() {
         let partitions = client.partitions().await.expect("partitions");
         // Another move may have been in flight when the pause began; it stays paused.
         let leaves =
-            |replica: &keystead::node::ReplicaInfo| replica.name == "n2" && replica.state == ReplicaState::Leaving;
+            |replica: &keystead_node::ReplicaInfo| replica.name == "n2" && replica.state == ReplicaState::Leaving;
         let leaving = partitions.iter().flat_map(|partition| &partition.replicas).any(leaves);
         assert_eq!((leaving, shares(&partitions).0["n2"]), (false, held), "movement is paused");
     }

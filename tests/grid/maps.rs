@@ -6,8 +6,8 @@ use grid_proto::keystead::v1::{self, kv_client::KvClient};
 use keystead::Grid;
 use keystead::client::{Client, ClientConfig, Json, Transacted, TypedOptions};
 use keystead::error::Code;
-use keystead::node::GridService;
 use keystead::types::{Condition, Cursor, KeyCodec, ReadLevel, Value, ValueCodec, slot_of};
+use keystead_node::GridService;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
@@ -191,7 +191,7 @@ async fn a_dropped_map_disappears_immediately_and_its_entries_soon_after() {
     let other = peers[1].client().await.expect("connects");
     fill(&client, "m", 2000).await;
     fill(&client, "kept", 20).await;
-    let rows = |partitions: Vec<keystead::node::PartitionInfo>| partitions.iter().map(|info| info.rows).sum::<u64>();
+    let rows = |partitions: Vec<keystead_node::PartitionInfo>| partitions.iter().map(|info| info.rows).sum::<u64>();
 
     let (dropped, pending) = client.drop_map("m").await.expect("drops");
     assert_eq!(pending, 0);

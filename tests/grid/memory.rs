@@ -7,9 +7,9 @@ use keystead::Grid;
 use keystead::client::{CallOptions, Client};
 use keystead::config::Backend;
 use keystead::error::Code;
-use keystead::node::{NodeSettings, Ports};
-use keystead::partition::MemoryLimit;
 use keystead::types::{Eviction, KeyCodec, MapOptions, MapSpec, Op, ReadLevel, ReplyBody, Value, ValueCodec};
+use keystead_node::{NodeSettings, Ports};
+use keystead_partition::MemoryLimit;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -75,7 +75,7 @@ async fn check(client: &Client, numbers: std::ops::Range<u32>, version: impl Fn(
 }
 
 fn metric(grid: &Grid, name: &str) -> u64 {
-    use keystead::node::GridService;
+    use keystead_node::GridService;
     let text = grid.node().metrics();
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("keystead_{name} ")));
     line.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no metric {name}:\n{text}"))

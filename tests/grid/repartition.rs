@@ -4,10 +4,10 @@ use crate::common::metadata::{change_pipeline, retire_unsealed};
 use crate::common::{TIMEOUT, until};
 use futures::{StreamExt, TryStreamExt, stream};
 use keystead::compute::JobContext;
-use keystead::node::GridService;
 use keystead::stream::{Pipeline, Subscription};
 use keystead::types::{JobState, PartitionId, TaskPayload, ValueCodec};
 use keystead::{Client, Grid, GridBuilder, TaskError};
+use keystead_node::GridService;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 

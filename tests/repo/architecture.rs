@@ -24,7 +24,7 @@ const SELF_CONTAINED: &[&str] =
     &["crates/grid/node/src/access", "crates/grid/net/src/membership", "crates/grid/meta/src/ring"];
 
 /// Modules that the rest of their crate does not use, and who may.
-const ON_TOP: &[(&str, &[&str])] = &[("crates/grid/partition/src/compute", &[]), ("src/cli", &["src/compat"])];
+const ON_TOP: &[(&str, &[&str])] = &[("crates/grid/partition/src/compute", &[]), ("src/cli", &[])];
 
 /// Each large dependency and the only places in the layers and in `src` that may use it.
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
@@ -48,7 +48,7 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("axum", &["crates/protocols/api"]),
     ("prometheus_client", &["crates/grid/node"]),
     ("keystead_sql", &["crates/sql/host", "src"]),
-    ("clap", &["src/cli", "src/compat"]),
+    ("clap", &["src/cli"]),
 ];
 
 fn root() -> PathBuf {

@@ -2,7 +2,7 @@
 //! cargo test --test repo metrics_table`.
 
 use keystead::Grid;
-use keystead::node::GridService;
+use keystead_node::GridService;
 use std::fmt::Write;
 use std::path::PathBuf;
 

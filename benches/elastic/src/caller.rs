@@ -4,11 +4,11 @@
 
 use bytes::Bytes;
 use grid_proto::keystead::v1;
-use keystead::api::wire::error_from_status;
 use keystead::client::Client;
 use keystead::clock;
 use keystead::error::{Class, Code, Error};
 use keystead::types::{Value, ValueCodec};
+use keystead_wire::error_from_status;
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 use v1::kv_client::KvClient;

@@ -9,7 +9,7 @@
 use crate::stage::Stage;
 use anyhow::Result;
 use keystead::clock;
-use keystead::node::{PartitionInfo, ReplicaState};
+use keystead_node::{PartitionInfo, ReplicaState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;

@@ -5,8 +5,8 @@
 //! (Ongaro 2014), section 4.2.1, on new servers that vote too early.
 
 use super::Violation;
-use keystead::raft::{LogPosition, ReplicaEvent};
 use keystead::types::{GroupId, ReplicaId};
+use keystead_raft::{LogPosition, ReplicaEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum lag of a new voter, in entries: the product's bound, plus as many again for entries proposed between its

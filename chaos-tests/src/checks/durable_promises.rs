@@ -6,8 +6,8 @@
 //! a damaged replica continues under its old id.
 
 use super::Violation;
-use keystead::raft::{ReplicaEvent, SavedVote};
 use keystead::types::{GroupId, ReplicaId};
+use keystead_raft::{ReplicaEvent, SavedVote};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The state that a replica may have promised to others.
@@ -119,7 +119,7 @@ impl Promised {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use keystead::raft::LogPosition;
+    use keystead_raft::LogPosition;
 
     static EMPTY: Bytes = Bytes::new();
 

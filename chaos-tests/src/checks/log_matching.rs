@@ -5,8 +5,8 @@
 //! Replicas report entries as they append them, so entries later lost to a crash or purge are checked too.
 
 use super::Violation;
-use keystead::raft::{LogPosition, ReplicaEvent};
 use keystead::types::{GroupId, ReplicaId};
+use keystead_raft::{LogPosition, ReplicaEvent};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,7 +1,7 @@
 //! Passes replica events from each node's witness, and disk losses from the nemesis, to the checks that run online.
 
 use super::{Copies, DurablePromises, LogMatching, Violation};
-use keystead::raft::{ReplicaEvent, Witness};
+use keystead_raft::{ReplicaEvent, Witness};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]

@@ -9,8 +9,8 @@ use anyhow::Context;
 use keystead::client::{Client, ClientConfig};
 use keystead::clock;
 use keystead::error::Code;
-use keystead::node::MemberInfo;
 use keystead::types::ReadLevel;
+use keystead_node::MemberInfo;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -201,7 +201,7 @@ impl Grid {
                     partition.replicas
                 ));
             }
-            if partition.replicas.iter().any(|replica| replica.state != keystead::node::ReplicaState::Holding) {
+            if partition.replicas.iter().any(|replica| replica.state != keystead_node::ReplicaState::Holding) {
                 found.push(format!("partition {id} moves"));
             }
         }

@@ -1,6 +1,6 @@
 //! The crash suite: crashes real peers at each failpoint.
 //!
-//! Four processes on loopback serve a grid under write load. For each failpoint in `keystead::failpoint`, one peer is
+//! Four processes on loopback serve a grid under write load. For each failpoint in `keystead_base::failpoint`, one peer is
 //! armed, driven to the point, crashes and is restarted. Every acknowledged write must then be present, each increment
 //! counted once, and all replicas of a partition equal. A second pass arms all peers together, and a last one simulates
 //! full disks ([`full`]). One grid serves the whole suite, so each round starts from the state that the previous one

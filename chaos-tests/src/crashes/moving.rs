@@ -5,7 +5,7 @@ use super::grid::GUEST;
 use super::poll_budget::PollBudget;
 use keystead::client::Client;
 use keystead::clock::{self, JoinHandle};
-use keystead::node::{PartitionInfo, ReplicaState};
+use keystead_node::{PartitionInfo, ReplicaState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

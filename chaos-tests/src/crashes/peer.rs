@@ -7,14 +7,14 @@ use keystead::Grid;
 use keystead::clock::{ThreadKind, run_on};
 use keystead::config::{Backend, NodeConfig};
 use keystead::error::Result;
-use keystead::failpoint;
-use keystead::node::{Ended, NodeSettings, Ports};
-use keystead::storage::backend::{
+use keystead::types::GroupId;
+use keystead_base::failpoint;
+use keystead_node::{Ended, NodeSettings, Ports};
+use keystead_storage::backend::{
     DurableBackend, ReopeningBackend, SledBackend, SledConfig, StagingBackend, StateBackend,
 };
-use keystead::storage::disk::StdDisk;
-use keystead::storage::log::LogConfig;
-use keystead::types::GroupId;
+use keystead_storage::disk::StdDisk;
+use keystead_storage::log::LogConfig;
 use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

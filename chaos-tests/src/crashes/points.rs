@@ -51,7 +51,7 @@ const fn also_all(planned: Planned) -> Planned {
     Planned { all: true, ..planned }
 }
 
-/// The plan, in the order of `keystead::failpoint::POINTS`.
+/// The plan, in the order of `keystead_base::failpoint::POINTS`.
 pub(super) const PLAN: &[Planned] = &[
     also_all(at("batch-before-propose", FILES, How::Writes, 50)),
     also_all(at("batch-before-answers", SLED, How::Writes, 50)),
@@ -128,7 +128,7 @@ const FULL: &[&str] = &["log-room", "state-room"];
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keystead::failpoint::POINTS;
+    use keystead_base::failpoint::POINTS;
 
     #[test]
     fn the_plan_leaves_no_point_out() {

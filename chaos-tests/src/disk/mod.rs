@@ -1,6 +1,6 @@
 //! A simulated disk that loses unsynced data in a crash.
 //!
-//! A [`Mount`] implements `keystead::storage::disk::Disk`, and [`SimDisk`] injects faults. After [`SimDisk::crash`] the
+//! A [`Mount`] implements `keystead_storage::disk::Disk`, and [`SimDisk`] injects faults. After [`SimDisk::crash`] the
 //! seed picks one of the states that a real disk could be in: some unsynced writes of each file survive, and a prefix
 //! of each directory's unsynced changes. Calls never block and take no simulated time.
 

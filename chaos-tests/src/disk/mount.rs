@@ -3,7 +3,7 @@
 use super::database::{Batch, Database, Trees};
 use super::files::FileId;
 use super::{SimDisk, State};
-use keystead::storage::disk::{DirLock, Disk, DiskFile, OpenMode};
+use keystead_storage::disk::{DirLock, Disk, DiskFile, OpenMode};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

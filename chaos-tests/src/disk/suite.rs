@@ -1,6 +1,6 @@
 //! Conformance tests of the disk port without crashes, for simulated and real disks.
 
-use keystead::storage::disk::{Disk, OpenMode};
+use keystead_storage::disk::{Disk, OpenMode};
 use std::io::ErrorKind;
 use std::path::Path;
 

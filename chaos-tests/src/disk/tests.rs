@@ -1,5 +1,5 @@
 use super::*;
-use keystead::storage::disk::{Disk, OpenMode, StdDisk};
+use keystead_storage::disk::{Disk, OpenMode, StdDisk};
 use std::collections::BTreeSet;
 
 fn disk(seed: u64) -> SimDisk {

@@ -68,7 +68,7 @@ impl Spot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keystead::storage::disk::Disk;
+    use keystead_storage::disk::Disk;
 
     #[test]
     fn a_spot_is_where_its_name_says() {

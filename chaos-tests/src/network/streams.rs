@@ -4,7 +4,7 @@ use super::Cuts;
 use crate::ports::{gated, poll_gate};
 use crate::trace;
 use keystead::clock::Gate;
-use keystead::net::{BoxIo, Listener, Network};
+use keystead_net::{BoxIo, Listener, Network};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;

@@ -6,7 +6,7 @@ use super::nemesis::{Change, finish_drains, finish_removal};
 use super::pulse::Pulse;
 use crate::checks::Violation;
 use keystead::client::Client;
-use keystead::node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
+use keystead_node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -14,11 +14,11 @@ use keystead::client::{Client, ClientConfig};
 use keystead::clock::sleep;
 use keystead::config::NodeConfig;
 use keystead::error::{Error, Result};
-use keystead::membership::{ChitchatMembership, ChitchatOptions};
-use keystead::node::{Node, NodeSettings, Ports};
-use keystead::storage::backend::MemoryBackend;
-use keystead::storage::disk::Disk;
 use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead_net::membership::{ChitchatMembership, ChitchatOptions};
+use keystead_node::{Node, NodeSettings, Ports};
+use keystead_storage::backend::MemoryBackend;
+use keystead_storage::disk::Disk;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub fn crowd(seed: u64) -> Vec<Violation> {
     all.map(|what| Violation { check: "a large grid works", what }).collect()
 }
 
-async fn peer(life: &Life, (listen, seeds): (String, Vec<String>), nodes: &Nodes) -> Result<keystead::node::Ended> {
+async fn peer(life: &Life, (listen, seeds): (String, Vec<String>), nodes: &Nodes) -> Result<keystead_node::Ended> {
     let (name, data) = (life.name.clone(), "/data".into());
     let config = NodeConfig { name, listen, seeds, data, insecure: true, ..NodeConfig::default() };
     let disk: Arc<dyn Disk> = Arc::new(life.disk.clone());

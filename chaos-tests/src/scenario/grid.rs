@@ -39,7 +39,7 @@ use crate::history::{History, Outcome};
 use crate::nemesis::{Fault, Insight, Kinds, Plan, Planned, Profile};
 use crate::simulation::Simulation;
 use crate::{tally, trace};
-use keystead::node::Node;
+use keystead_node::Node;
 use shape::Shape;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

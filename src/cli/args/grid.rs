@@ -9,13 +9,12 @@ use clap::Args;
     after_help = "TASKS lists the first two tasks that the member has registered; --json shows all.\n\nExample:\n  keystead \
      members --json\n  keystead members --wait 120    # after a restart: until the next peer may be restarted"
 )]
-pub struct MembersArgs {
+pub(crate) struct MembersArgs {
     /// First wait up to this many seconds until every member is reachable and caught up
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
-    pub wait: Option<u32>,
-    /// Connection and output options.
+    pub(crate) wait: Option<u32>,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `doctor`.
@@ -28,32 +27,28 @@ Exit status: 0 when all is well, 1 when something needs attention.
 
 Example:
   keystead doctor || keystead doctor --json | jq '.findings[].what'")]
-pub struct DoctorArgs {
-    /// Connection and output options.
+pub(crate) struct DoctorArgs {
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `partitions`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead partitions --json")]
-pub struct PartitionsArgs {
-    /// Connection and output options.
+pub(crate) struct PartitionsArgs {
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `explain`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead explain 'order:{customer-7}:42'")]
-pub struct ExplainArgs {
+pub(crate) struct ExplainArgs {
     /// The key
     #[arg(allow_hyphen_values = true)]
-    pub key: String,
-    /// The affinity option.
+    pub(crate) key: String,
     #[command(flatten)]
-    pub affinity: Affinity,
-    /// Connection and output options.
+    pub(crate) affinity: Affinity,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }

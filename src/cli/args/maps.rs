@@ -13,36 +13,35 @@ or 64 KiB is rounded up, with a warning. Use --replicated for a small limit: it 
 
 Example:
   keystead create-map sessions --ttl 30m --max-bytes 64MiB --eviction lru")]
-pub struct CreateMapArgs {
+pub(crate) struct CreateMapArgs {
     /// The map's name
-    pub map: String,
+    pub(crate) map: String,
     /// How its keys are encoded: bytes, utf8 or i64
     #[arg(long, value_name = "CODEC", default_value = "utf8", value_parser = key_codec)]
-    pub keys: KeyCodec,
+    pub(crate) keys: KeyCodec,
     /// How its values are encoded: bytes, utf8, json, msgpack or i64
     #[arg(long, value_name = "CODEC", default_value = "utf8", value_parser = value_codec)]
-    pub values: ValueCodec,
+    pub(crate) values: ValueCodec,
     /// Schema version of its values
     #[arg(long, default_value_t = 0)]
-    pub schema: u32,
+    pub(crate) schema: u32,
     /// Default time to live of entries, such as 90s or 10m [default: no expiry]
     #[arg(long, value_name = "TIME", value_parser = crate::config::parse_duration)]
-    pub ttl: Option<Duration>,
+    pub(crate) ttl: Option<Duration>,
     /// Maximum number of entries [default: unlimited]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    pub max_entries: Option<u64>,
+    pub(crate) max_entries: Option<u64>,
     /// Maximum total size of keys and values, such as 64MiB [default: unlimited]
     #[arg(long, value_name = "SIZE", value_parser = crate::config::parse_size)]
-    pub max_bytes: Option<u64>,
+    pub(crate) max_bytes: Option<u64>,
     /// Eviction policy at a limit: none, lru or lfu; with none, writes are refused
     #[arg(long, value_name = "HOW", default_value = "none", value_parser = eviction)]
-    pub eviction: Eviction,
+    pub(crate) eviction: Eviction,
     /// Keep a copy of the map on every peer, for local reads
     #[arg(long)]
-    pub replicated: bool,
-    /// Connection and output options.
+    pub(crate) replicated: bool,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 fn key_codec(text: &str) -> Result<KeyCodec, String> {
@@ -69,31 +68,30 @@ fn eviction(text: &str) -> Result<Eviction, String> {
      or, with --snapshot, prints `reset` and the current entries.\n\nExample:\n  keystead watch orders --prefix \
      2026- --snapshot"
 )]
-pub struct WatchArgs {
+pub(crate) struct WatchArgs {
     /// The map
-    pub map: String,
+    pub(crate) map: String,
     /// Only this key
     #[arg(long, conflicts_with = "prefix", allow_hyphen_values = true)]
-    pub key: Option<String>,
+    pub(crate) key: Option<String>,
     /// Only keys with this prefix
     #[arg(long, allow_hyphen_values = true)]
-    pub prefix: Option<String>,
+    pub(crate) prefix: Option<String>,
     /// The affinity that the keys were written with, if any
     #[arg(long, allow_hyphen_values = true)]
-    pub affinity: Option<String>,
+    pub(crate) affinity: Option<String>,
     /// Resume after this token
     #[arg(long, value_name = "TOKEN")]
-    pub from: Option<String>,
+    pub(crate) from: Option<String>,
     /// Start with the existing entries
     #[arg(long)]
-    pub snapshot: bool,
+    pub(crate) snapshot: bool,
     /// Also print the token after each message
     #[arg(long)]
-    pub tokens: bool,
+    pub(crate) tokens: bool,
     /// Exit after the message that reaches this many events
     #[arg(long, value_name = "EVENTS")]
-    pub count: Option<u64>,
-    /// Connection and output options.
+    pub(crate) count: Option<u64>,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }

@@ -1,33 +1,37 @@
-//! The released options of the commands. These types cannot gain fields or variants: a new option goes into a type
-//! that flattens the released one, beside its command.
+//! The options of the commands on peers, maps and tasks: one struct for each command.
 
 use clap::Args;
 
+mod bench;
 mod compute;
 mod entries;
 mod grid;
+mod local;
 mod maps;
 mod movement;
-mod peers;
 mod plan;
 mod recover;
+pub(super) mod scan;
+mod start;
 
-pub use crate::compat::cli::{Cli, Command};
-pub use compute::{
-    BroadcastArgs, CancelArgs, JobArgs, JobCommand, JobStartArgs, JobsArgs, ScatterArgs, ScatterOptions, TaskArgs,
-    TopKArgs, WordCountArgs,
+pub(crate) use bench::{BenchArgs, BenchLoad};
+pub(crate) use compute::{
+    BroadcastArgs, CancelArgs, JobCommand, JobStartArgs, JobsArgs, ScatterArgs, ScatterOptions, TaskArgs, TopKArgs,
+    WordCountArgs,
 };
-pub use entries::{Ack, Affinity, DeleteArgs, Fresh, IncrArgs, KeyArgs, PutArgs, TouchArgs};
-pub use grid::{DoctorArgs, ExplainArgs, MembersArgs, PartitionsArgs};
-pub use maps::{CreateMapArgs, WatchArgs};
-pub use movement::{DrainArgs, PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArgs, RemoveArgs};
-pub use peers::{BenchArgs, DemoArgs, DevArgs, StartArgs};
-pub use plan::PlanArgs;
-pub use recover::RecoverArgs;
+pub(crate) use entries::{Affinity, Conditions, DeleteArgs, IncrArgs, KeyArgs, PutArgs, TouchArgs};
+pub(crate) use grid::{DoctorArgs, ExplainArgs, MembersArgs, PartitionsArgs};
+pub(crate) use local::{DemoArgs, DevArgs};
+pub(crate) use maps::{CreateMapArgs, WatchArgs};
+pub(crate) use movement::{DrainArgs, PauseArgs, RebalanceArgs, RebalanceCommand, RebalanceStatusArgs, RemoveArgs};
+pub(crate) use plan::PlanArgs;
+pub(crate) use recover::RecoverArgs;
+pub(crate) use scan::{ClearArgs, DropArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
+pub(crate) use start::StartArgs;
 
 /// Connection and output options.
 #[derive(Clone, Debug, Args)]
-pub struct Connection {
+pub(crate) struct Connection {
     /// Comma-separated peer addresses; one reachable peer is enough
     #[arg(
         long,
@@ -36,13 +40,13 @@ pub struct Connection {
         default_value = "127.0.0.1:7401",
         value_delimiter = ','
     )]
-    pub endpoint: Vec<String>,
+    pub(crate) endpoint: Vec<String>,
     /// Timeout for each request in seconds, including retries
     #[arg(long, value_name = "SECONDS", default_value_t = DEFAULT_TIMEOUT_S, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    pub timeout: u64,
+    pub(crate) timeout: u64,
     /// Print JSON
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// The default of `--timeout`.

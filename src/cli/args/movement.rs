@@ -11,19 +11,18 @@ If too few peers would remain, it warns first, and at a terminal leaves 5 second
 
 Example:
   keystead remove n2")]
-pub struct RemoveArgs {
+pub(crate) struct RemoveArgs {
     /// The member's name or id
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub member: String,
+    pub(crate) member: String,
     /// Return immediately
     #[arg(long)]
-    pub no_wait: bool,
+    pub(crate) no_wait: bool,
     /// Stop waiting after this many seconds; the removal continues
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(0..=86_400))]
-    pub within: u32,
-    /// Connection and output options.
+    pub(crate) within: u32,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `drain`.
@@ -32,27 +31,26 @@ pub struct RemoveArgs {
     after_help = "Waits until the member holds no replicas. Fails if no other peer can take them.\n\nExample:\n  keystead drain \
      n2 && systemctl stop keystead"
 )]
-pub struct DrainArgs {
+pub(crate) struct DrainArgs {
     /// The member's name or id
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub member: String,
+    pub(crate) member: String,
     /// Cancel the drain, so that the member holds replicas again
     #[arg(long)]
-    pub undo: bool,
+    pub(crate) undo: bool,
     /// Return immediately
     #[arg(long)]
-    pub no_wait: bool,
+    pub(crate) no_wait: bool,
     /// Stop waiting after this many seconds; the drain continues
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(0..=86_400))]
-    pub within: u32,
-    /// Connection and output options.
+    pub(crate) within: u32,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `rebalance`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum RebalanceCommand {
+pub(crate) enum RebalanceCommand {
     /// Preview the moves that adding or removing peers would cause; nothing is changed
     Plan(Box<PlanArgs>),
     /// Show the current moves with source, target, progress and reason
@@ -66,13 +64,12 @@ pub enum RebalanceCommand {
 /// `rebalance status`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  keystead rebalance status --watch")]
-pub struct RebalanceStatusArgs {
+pub(crate) struct RebalanceStatusArgs {
     /// Refresh every second
     #[arg(long)]
-    pub watch: bool,
-    /// Connection and output options.
+    pub(crate) watch: bool,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `rebalance pause`.
@@ -81,23 +78,21 @@ pub struct RebalanceStatusArgs {
     after_help = "Lost replicas are still re-created, unless --repairs-too is given.\n\nExample:\n  keystead rebalance pause \
      --by ann"
 )]
-pub struct PauseArgs {
+pub(crate) struct PauseArgs {
     /// Your name, shown to other operators
     #[arg(long, value_name = "NAME", env = "USER", default_value = "somebody")]
-    pub by: String,
+    pub(crate) by: String,
     /// Also pause the re-creation of lost replicas
     #[arg(long)]
-    pub repairs_too: bool,
-    /// Connection and output options.
+    pub(crate) repairs_too: bool,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `rebalance resume`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  keystead rebalance resume")]
-pub struct RebalanceArgs {
-    /// Connection and output options.
+pub(crate) struct RebalanceArgs {
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }

@@ -3,12 +3,9 @@
 //! Reports throughput and latency as the caller sees them. If the load includes reads, the keys are written before the
 //! measurement starts.
 
-mod args;
 mod transfers;
 
-pub(crate) use args::{Bench, LoadArgs};
-
-use crate::cli::args::BenchArgs;
+use crate::cli::args::{BenchArgs, BenchLoad};
 use crate::cli::render::output;
 use crate::cli::security::SecurityArgs;
 use crate::client::Client;
@@ -16,7 +13,6 @@ use crate::clock::{self, Instant};
 use crate::compute::builtin::rolling_total;
 use crate::error::{Error, Result};
 use crate::types::{KeyCodec, Value, ValueCodec};
-use args::Kind;
 use hdrhistogram::Histogram;
 use keystead_base::flow::lock;
 use keystead_util::SplitMix;
@@ -168,20 +164,19 @@ async fn show_progress(progress: Arc<Progress>, ops: u64) {
     }
 }
 
-pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let args = &bench.size;
+pub(crate) async fn bench(args: &BenchArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let client = &security.connect(&args.connection).await?;
-    let load = match bench.load.load {
-        Kind::Pipeline => return super::pipeline::bench(&client.pipelines(), args, &bench.load, out).await,
-        Kind::Task => {
+    let load = match args.load {
+        BenchLoad::Pipeline => return super::pipeline::bench(&client.pipelines(), args, out).await,
+        BenchLoad::Task => {
             client.create_map(TOTALS, KeyCodec::Utf8, ValueCodec::Msgpack, 1).await?;
-            Load::Task { buckets: bench.load.buckets }
+            Load::Task { buckets: args.buckets }
         }
-        Kind::Transfer | Kind::Increments => {
+        BenchLoad::Transfer | BenchLoad::Increments => {
             transfers::open_accounts(client, args.keys).await?;
-            Load::Transfer { reads: bench.load.load == Kind::Transfer }
+            Load::Transfer { reads: args.load == BenchLoad::Transfer }
         }
-        Kind::Map => {
+        BenchLoad::Map => {
             client.create_map(MAP, KeyCodec::Utf8, ValueCodec::Bytes, 0).await?;
             if args.reads > 0 {
                 preload(client, args).await?;
@@ -189,17 +184,11 @@ pub(crate) async fn bench(bench: &Bench, security: &SecurityArgs, out: &mut (dyn
             Load::Map
         }
     };
-    measure(client, args, load, bench.load.rate, out).await?;
+    measure(client, args, load, out).await?;
     if matches!(load, Load::Transfer { .. }) { transfers::check_sum(client).await } else { Ok(()) }
 }
 
-async fn measure(
-    client: &Client,
-    args: &BenchArgs,
-    load: Load,
-    rate: Option<u64>,
-    out: &mut (dyn Write + Send),
-) -> Result<()> {
+async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn Write + Send)) -> Result<()> {
     let outcome = Outcome { latencies: histogram()?, failures: histogram()?, first_error: None };
     let progress = Arc::new(Progress { taken: AtomicU64::new(0), done: AtomicU64::new(0), outcome: outcome.into() });
     let on_terminal = std::io::stderr().is_terminal();
@@ -208,7 +197,7 @@ async fn measure(
     let spawn = |seed: u32| {
         clock::spawn(worker(client.clone(), args.clone(), load, progress.clone(), (1 << 32) + u64::from(seed)))
     };
-    let workers = match rate {
+    let workers = match args.rate {
         Some(rate) => vec![clock::spawn(offer(client.clone(), args.clone(), load, progress.clone(), rate))],
         None => (0..args.concurrency).map(spawn).collect(),
     };

@@ -6,7 +6,7 @@ use crate::cli::render::paint::{Colour, Paint};
 use crate::cli::render::{escape, output};
 use crate::cli::security::SecurityArgs;
 use crate::error::{Error, Result};
-use crate::node::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
+use keystead_node::{BusyPartition, Checkup, Finding, PeerFigures, Severity};
 use std::io::Write;
 
 /// Page width in columns.
@@ -133,7 +133,7 @@ fn row(peer: &PeerFigures) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::HotKey;
+    use keystead_partition::HotKey;
 
     fn checkup() -> Checkup {
         let peer = PeerFigures { name: "n1".to_owned(), answers: true, leaders: 4, ..PeerFigures::default() };

@@ -1,8 +1,7 @@
 //! `put`, `touch`, `get`, `delete`, `incr`.
 
-use super::scan_args::Conditions;
 use super::transfer::ValueFile;
-use crate::cli::args::{DeleteArgs, IncrArgs, KeyArgs, PutArgs, TouchArgs};
+use crate::cli::args::{Conditions, DeleteArgs, IncrArgs, KeyArgs, PutArgs, TouchArgs};
 use crate::cli::render::output;
 use crate::cli::render::stored;
 use crate::cli::render::stored::Object;
@@ -13,38 +12,9 @@ use crate::types::{
     Condition, KeyCodec, MapDescriptor, Op, ReplyBody, StoredValue, Value, ValueCodec, check_ttl, whole_ms,
 };
 use bytes::Bytes;
-use clap::builder::ArgPredicate;
-use clap::{Arg, Args};
 use futures::future::BoxFuture;
 use serde_json::json;
 use std::io::Write;
-use std::path::PathBuf;
-use std::time::Duration;
-
-#[derive(Debug, Args)]
-#[command(mut_arg("value", optional_with_file))]
-pub(crate) struct Put {
-    #[command(flatten)]
-    pub(crate) entry: PutArgs,
-    /// Take the value from this file, or from standard input for -
-    #[arg(long, value_name = "FILE", conflicts_with = "value")]
-    pub(crate) value_file: Option<PathBuf>,
-}
-
-/// [`PutArgs`] needs a value, so with a file it gets an empty one that is not used.
-fn optional_with_file(value: Arg) -> Arg {
-    let value = value.required(false).required_unless_present("value_file");
-    value.default_value_if("value_file", ArgPredicate::IsPresent, "")
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Incr {
-    #[command(flatten)]
-    pub(crate) counter: IncrArgs,
-    /// Time to live of a new counter, such as 90s; an existing one keeps its expiry
-    #[arg(long, value_name = "TIME", value_parser = crate::config::parse_duration)]
-    pub(crate) ttl: Option<Duration>,
-}
 
 /// Looks a map up. Boxed, so that the code is not repeated in every command.
 pub(crate) fn descriptor<'a>(client: &'a Client, map: &'a str) -> BoxFuture<'a, Result<Option<MapDescriptor>>> {
@@ -120,14 +90,14 @@ fn print_previous(out: &mut (dyn Write + Send), previous: Option<&StoredValue>) 
     previous.map_or(Ok(()), |entry| stored::print_value(out, &entry.value))
 }
 
-pub(crate) async fn put(put: &Put, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let args = &put.entry;
-    let file = put.value_file.as_deref().map(ValueFile::read).transpose()?;
+pub(crate) async fn put(args: &PutArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let file = args.value_file.as_deref().map(ValueFile::read).transpose()?;
     let client = &security.connect_writer(&args.connection, args.ack.into()).await?;
     let map = descriptor(client, &args.map).await?;
     let value = match file {
         Some(file) => file.encode(map.as_ref())?,
-        None => value_of(&args.value, map.as_ref())?,
+        // The parser requires a value if there is no file.
+        None => value_of(args.value.as_deref().unwrap_or_default(), map.as_ref())?,
     };
     let op = Op::Put {
         map: args.map.clone(),
@@ -153,7 +123,7 @@ pub(crate) async fn put(put: &Put, security: &SecurityArgs, out: &mut (dyn Write
     if args.conditions.previous {
         return print_previous(out, previous);
     }
-    let level = crate::api::wire::ack_level_name(reply.served.ack);
+    let level = keystead_wire::ack_level_name(reply.served.ack);
     output::line(out, &format!("revision {revision} ({level})"))
 }
 
@@ -173,7 +143,7 @@ pub(crate) async fn touch(args: &TouchArgs, security: &SecurityArgs, out: &mut (
         let fields = json!({ "map": args.map, "key": args.key, "revision": revision });
         return output::json(out, &output::with(fields, output::served(&reply.served, true)));
     }
-    let level = crate::api::wire::ack_level_name(reply.served.ack);
+    let level = keystead_wire::ack_level_name(reply.served.ack);
     output::line(out, &format!("revision {revision} ({level})"))
 }
 
@@ -252,14 +222,13 @@ pub(crate) async fn delete(args: &DeleteArgs, security: &SecurityArgs, out: &mut
     if args.conditions.previous {
         return print_previous(out, previous);
     }
-    output::line(out, &format!("deleted ({})", crate::api::wire::ack_level_name(reply.served.ack)))
+    output::line(out, &format!("deleted ({})", keystead_wire::ack_level_name(reply.served.ack)))
 }
 
-pub(crate) async fn incr(incr: &Incr, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let args = &incr.counter;
+pub(crate) async fn incr(args: &IncrArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let client = &security.connect_writer(&args.connection, args.ack.into()).await?;
     let map = descriptor(client, &args.map).await?;
-    let reply = crate::cli::counter::increment(client, args, map.as_ref(), incr.ttl).await?;
+    let reply = crate::cli::counter::increment(client, args, map.as_ref()).await?;
     let ReplyBody::Number { value, revision } = reply.body else {
         return Err(Error::internal("unexpected reply type"));
     };

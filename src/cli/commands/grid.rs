@@ -5,7 +5,7 @@ use crate::cli::render::output;
 use crate::cli::render::waiting;
 use crate::cli::security::SecurityArgs;
 use crate::error::Result;
-use crate::node::{MemberState, PartitionInfo, ReplicaInfo, ReplicaState};
+use keystead_node::{MemberState, PartitionInfo, ReplicaInfo, ReplicaState};
 use keystead_wire::view::{MemberView, PartitionView};
 use serde_json::json;
 use std::io::Write;

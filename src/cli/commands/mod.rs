@@ -15,7 +15,6 @@ pub(crate) mod plan;
 pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod scan;
-pub(crate) mod scan_args;
 pub(crate) mod security;
 #[cfg(feature = "sql")]
 pub(crate) mod sql;

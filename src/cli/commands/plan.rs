@@ -5,8 +5,8 @@ use crate::cli::render::output;
 use crate::cli::render::output::size;
 use crate::cli::security::SecurityArgs;
 use crate::error::Result;
-use crate::meta::{Preview, PreviewMember, PreviewMove, WhatIf};
 use crate::types::NodeId;
+use keystead_meta::{Preview, PreviewMember, PreviewMove, WhatIf};
 use serde_json::json;
 use std::io::Write;
 

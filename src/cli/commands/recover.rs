@@ -6,7 +6,7 @@ use crate::cli::security::SecurityArgs;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result, Retry};
-use crate::node::{LostPartition, RecoveryReport};
+use keystead_node::{LostPartition, RecoveryReport};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -157,8 +157,8 @@ fn report_json(report: &RecoveryReport, accepted: bool) -> serde_json::Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::LostMember;
     use crate::types::{NodeId, PartitionId};
+    use keystead_node::LostMember;
 
     #[test]
     fn the_report_describes_the_loss() {

@@ -1,7 +1,7 @@
 //! `transact`, `scan`, `size`, `clear`, `drop`, `maps`.
 
 use super::entries::{descriptor, key_bytes, value_of};
-use super::scan_args::{ClearArgs, DropArgs, FullScanArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
+use crate::cli::args::{ClearArgs, DropArgs, MapsArgs, ScanArgs, SizeArgs, TransactArgs};
 use crate::cli::render::output;
 use crate::cli::render::pipe::Pipe;
 use crate::cli::render::stored;
@@ -42,7 +42,7 @@ pub(crate) async fn transact(args: &TransactArgs, security: &SecurityArgs, out: 
             output::json(out, &output::with(fields, output::served(&written.served, true)))
         }
         Transacted::Written(written) => {
-            let level = crate::api::wire::ack_level_name(written.served.ack);
+            let level = keystead_wire::ack_level_name(written.served.ack);
             output::line(out, &format!("revision {} ({level})", written.revision))
         }
         Transacted::Refused { key, present, .. } => {
@@ -57,12 +57,12 @@ fn token_text(cursor: &Cursor) -> String {
     hex::encode(cursor.to_token())
 }
 
-pub(crate) async fn scan(args: &FullScanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    let client = &security.connect(&args.scan.connection).await?;
+pub(crate) async fn scan(args: &ScanArgs, security: &SecurityArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let client = &security.connect(&args.connection).await?;
     let pipe = Pipe::default();
     match args.snapshot {
-        true => pipe.while_open(print_snapshot(client, &args.scan, &mut pipe.writer(out))).await,
-        false => pipe.while_open(print_pages(client, &args.scan, &mut pipe.writer(out))).await,
+        true => pipe.while_open(print_snapshot(client, args, &mut pipe.writer(out))).await,
+        false => pipe.while_open(print_pages(client, args, &mut pipe.writer(out))).await,
     }
 }
 

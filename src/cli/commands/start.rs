@@ -2,13 +2,12 @@
 
 mod allowlist;
 mod container;
-mod flags;
 mod telemetry;
 mod tls;
 
-pub(crate) use flags::Start;
 pub(crate) use telemetry::fatal_line;
 
+use crate::cli::args::StartArgs;
 use crate::cli::local::exit_with_parent;
 use crate::cli::render::output;
 use crate::cli::signals::Signals;
@@ -16,8 +15,8 @@ use crate::clock::{self, Instant, SystemThreads};
 use crate::config::{Backend, Listeners, NodeConfig, Options, Setting, Settings, gather_listeners, gather_log_limit};
 use crate::error::{Code, Error, Result};
 use crate::grid::Grid;
-use crate::net::TcpFrom;
-use crate::node::{Ended, GridService, Ports};
+use keystead_net::TcpFrom;
+use keystead_node::{Ended, GridService, Ports};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -39,33 +38,32 @@ pub(crate) struct Configuration {
 }
 
 /// Gathers and checks the configuration.
-pub(crate) fn configuration(start: &Start, variable: &dyn Fn(&str) -> Option<String>) -> Result<Configuration> {
-    let args = start.peer.clone();
+pub(crate) fn configuration(args: &StartArgs, variable: &dyn Fn(&str) -> Option<String>) -> Result<Configuration> {
     let options = Options {
-        name: args.name,
-        listen: args.listen,
-        advertise: args.advertise,
-        http: args.http,
-        seeds: args.seeds,
-        data: args.data,
+        name: args.name.clone(),
+        listen: args.listen.clone(),
+        advertise: args.advertise.clone(),
+        http: args.http.clone(),
+        seeds: args.seeds.clone(),
+        data: args.data.clone(),
         partitions: args.partitions,
         replicas: args.replicas,
         backend: args.backend,
-        memory_limit: args.memory_limit,
-        zone: args.zone,
+        memory_limit: args.memory_limit.clone(),
+        zone: args.zone.clone(),
         weight: args.weight,
         // An absent flag must not override the other sources.
         insecure: args.insecure.then_some(true),
         limits: None,
     };
-    let (options, file) = options.gather_with_text(args.config, variable)?;
+    let (options, file) = options.gather_with_text(args.config.clone(), variable)?;
     let (partitions, takes_default_limit) = (options.partitions, options.memory_limit.is_none());
-    let settings = start.settings.0.clone().gather(&file, variable)?;
+    let settings = args.settings.0.clone().gather(&file, variable)?;
     let config = tls::node_config(options, &settings)?;
-    let log_limit = gather_log_limit(start.log_limit.clone(), &file, variable)?;
-    let listeners = gather_listeners(start.listeners(), &file, variable)?;
+    let log_limit = gather_log_limit(args.log_limit.clone(), &file, variable)?;
+    let listeners = gather_listeners(args.listeners(), &file, variable)?;
     let savepoint_dir = crate::config::gather_savepoint_dir(&file, variable)?;
-    let no_data = start.no_data || crate::config::gather_no_data(&file, variable)?;
+    let no_data = args.no_data || crate::config::gather_no_data(&file, variable)?;
     Ok(Configuration {
         config,
         no_data,
@@ -79,18 +77,17 @@ pub(crate) fn configuration(start: &Start, variable: &dyn Fn(&str) -> Option<Str
 }
 
 /// Runs a peer.
-pub(crate) async fn run(start: &Start) -> Result<()> {
-    let (with_parent, from) = (start.peer.exit_with_parent, start.peer.connect_from);
+pub(crate) async fn run(args: &StartArgs) -> Result<()> {
     let variable = |name: &str| std::env::var(name).ok();
-    telemetry::choose_format(&start.settings.0, &variable);
-    let configuration = configuration(start, &variable)?;
+    telemetry::choose_format(&args.settings.0, &variable);
+    let configuration = configuration(args, &variable)?;
     let telemetry = Telemetry::start(&configuration.settings, &variable)?;
     #[cfg(feature = "failpoints")]
-    crate::failpoint::arm_from_environment()?;
-    if with_parent {
+    keystead_base::failpoint::arm_from_environment()?;
+    if args.exit_with_parent {
         exit_with_parent(&SystemThreads);
     }
-    let outcome = serve(configuration, from, &telemetry).await;
+    let outcome = serve(configuration, args.connect_from, &telemetry).await;
     telemetry.shutdown().await;
     outcome
 }

@@ -49,15 +49,6 @@ const FORMED_WITHIN: Duration = Duration::from_secs(60);
 /// Interval between polls of the partitions.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Demo {
-    #[command(flatten)]
-    pub(crate) data: DemoArgs,
-    /// Send one task for each event instead of running a pipeline
-    #[arg(long)]
-    pub(crate) tasks: bool,
-}
-
 /// How the grid computes the totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -74,8 +65,8 @@ pub(super) enum Mode {
 /// # Errors
 /// Any error that prevents the run, `ShuttingDown` if it is interrupted, and `Internal` if the grid's results differ
 /// from the expected ones.
-pub(super) async fn demo(demo: &Demo, out: &mut (dyn Write + Send)) -> Result<()> {
-    let (args, mode) = (&demo.data, if demo.tasks { Mode::Tasks } else { Mode::Pipeline });
+pub(super) async fn demo(args: &DemoArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let mode = if args.tasks { Mode::Tasks } else { Mode::Pipeline };
     let file = args.input.as_deref().map(InputFile::open).transpose()?;
     let Input { events, skipped } = events(args, file.as_ref(), mode)?;
     let output = args.output.as_deref().map(|path| Output::open(path, args.input.as_deref())).transpose()?;
@@ -170,7 +161,7 @@ async fn wait_formed(client: &Client) -> Result<()> {
     let deadline = Instant::now() + FORMED_WITHIN;
     loop {
         let partitions = client.partitions().await?;
-        let is_whole = |partition: &crate::node::PartitionInfo| {
+        let is_whole = |partition: &keystead_node::PartitionInfo| {
             partition.leader.is_some() && partition.under_replicated == 0 && partition.replicas.len() >= BOOTSTRAP_PEERS
         };
         let whole = partitions.iter().filter(|partition| is_whole(partition)).count();

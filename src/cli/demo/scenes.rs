@@ -8,7 +8,7 @@ use crate::cli::render::ring;
 use crate::cli::render::ring::Track;
 use crate::client::Client;
 use crate::clock::{self, Instant};
-use crate::node::{PartitionInfo, ReplicaState};
+use keystead_node::{PartitionInfo, ReplicaState};
 use std::io::{IsTerminal, Write, stderr};
 use std::time::Duration;
 

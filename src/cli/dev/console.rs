@@ -1,13 +1,13 @@
 //! Connects the web console to `dev`: its address, its commands, and the sample pipeline that it shows.
 
 use super::command::DevCommand;
-use crate::api::dev::{Change, Process, Processes};
 use crate::cli::local::Peers;
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Error, Result};
-use crate::net::{Listener, Network, TcpNetwork};
 use crate::stream::builtin::sample;
+use keystead_api::dev::{Change, Process, Processes};
+use keystead_net::{Listener, Network, TcpNetwork};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};

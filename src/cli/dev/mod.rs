@@ -18,7 +18,6 @@ use super::render::output::{json, line, print};
 use super::render::paint::{Paint, height_of_stdout};
 use super::render::pipe::Pipe;
 use super::signals::Signals;
-use crate::api;
 use crate::client::{Client, ClientConfig};
 use crate::clock::{self, SystemThreads, ThreadKind, Threads};
 use crate::config::Protocol;
@@ -39,25 +38,16 @@ const MAX_EVENTS: usize = 10;
 /// Number of buffered input lines, and of buffered commands of the console.
 const TYPED: usize = 16;
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Dev {
-    #[command(flatten)]
-    pub(crate) args: DevArgs,
-    /// The console's port; each peer takes the next four, for the grid, HTTP, Postgres and Redis [default: free ports]
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
-    pub(crate) port: Option<u16>,
-}
-
 /// Runs until `quit`, the end of the input, a closed output, or a signal.
 ///
 /// # Errors
 /// What keeps the peers from starting.
-pub(super) async fn dev(Dev { args, port }: &Dev, out: &mut (dyn Write + Send)) -> Result<()> {
+pub(super) async fn dev(args: &DevArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     let mut signals = Signals::new()?;
-    let listener = console::listen(*port).await?;
+    let listener = console::listen(args.port).await?;
     let url = format!("http://{}", listener.local_addr());
     let protocols = Protocol::ALL.into_iter().filter(|protocol| protocol.is_built()).collect();
-    let peers = Arc::new(Peers::serving(protocols, port.map(|port| port + 1))?);
+    let peers = Arc::new(Peers::serving(protocols, args.port.map(|port| port + 1))?);
     let (commands, clicked) = mpsc::channel(TYPED);
     let (rate, load) = watch::channel(args.load);
     let control = console::Control { peers: peers.clone(), commands, load };
@@ -67,7 +57,7 @@ pub(super) async fn dev(Dev { args, port }: &Dev, out: &mut (dyn Write + Send)) 
         biased;
         _ = signals.wait() => Ok(()),
         ran = pipe.while_open(run(args, &peers, &url, clicked, rate, out)) => ran,
-        never = api::dev::serve(listener, Box::new(control)) => match never {},
+        never = keystead_api::dev::serve(listener, Box::new(control)) => match never {},
     };
     peers.stop();
     ran

@@ -3,7 +3,7 @@
 use crate::cli::local::{Peer, Peers, endpoint};
 use crate::client::Client;
 use crate::clock::{self, Instant};
-use crate::node::{PartitionInfo, ReplicaState};
+use keystead_node::{PartitionInfo, ReplicaState};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;

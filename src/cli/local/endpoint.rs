@@ -3,7 +3,7 @@
 
 use crate::clock;
 use crate::error::{Code, Error, Result};
-use crate::net::{Network, TcpNetwork};
+use keystead_net::{Network, TcpNetwork};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -2,8 +2,8 @@
 
 use super::escape;
 use crate::error::{Code, Error, Result};
-use crate::partition::redis_value;
 use crate::types::{Served, Value, ValueCodec};
+use keystead_partition::redis_value;
 use serde_json::{Map, json};
 use std::io::{ErrorKind, Write};
 
@@ -129,7 +129,7 @@ pub(crate) fn served(served: &Served, wrote: bool) -> Map<String, serde_json::Va
     fields.insert("hops".into(), served.hops.into());
     fields.insert("applied".into(), served.applied.into());
     if wrote {
-        fields.insert("ack".into(), crate::api::wire::ack_level_name(served.ack).into());
+        fields.insert("ack".into(), keystead_wire::ack_level_name(served.ack).into());
     }
     fields
 }

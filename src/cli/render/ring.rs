@@ -2,7 +2,7 @@
 //! most 74 columns wide and is readable without colour. No I/O.
 
 use super::paint::{Colour, Paint};
-use crate::node::{PartitionInfo, ReplicaState};
+use keystead_node::{PartitionInfo, ReplicaState};
 
 /// Maximum number of cells in the upper half. The lower half has the same number or one fewer.
 const HALF: usize = 32;
@@ -167,8 +167,8 @@ pub(crate) fn moves(partitions: &[PartitionInfo], most: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::ReplicaInfo;
     use crate::types::{NodeId, PartitionId};
+    use keystead_node::ReplicaInfo;
 
     /// `n1*,n2,+n3,-n4`: the leader is starred.
     fn partition(id: u32, of: u32, replicas: &str) -> PartitionInfo {

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::clock::{self, Instant};
 use crate::error::{Code, Error, Result};
-use crate::node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
+use keystead_node::{MemberInfo, MemberState, PartitionInfo, ReplicaState};
 use std::time::Duration;
 
 /// Interval between polls.
@@ -109,7 +109,7 @@ mod tests {
     fn a_grid_smaller_than_its_replica_count_is_complete_when_every_member_holds_everything() {
         let members = [1, 2].map(|id| MemberInfo { id: NodeId(id), ..member(MemberState::Alive, None) });
         let replica =
-            |id, state| crate::node::ReplicaInfo { replica: id, node: NodeId(id), name: String::new(), state };
+            |id, state| keystead_node::ReplicaInfo { replica: id, node: NodeId(id), name: String::new(), state };
         let mut partitions = [partition(Some("n1"), 2)];
         partitions[0].replicas = vec![replica(1, ReplicaState::Holding)];
         assert_eq!(missing(&members[..1], &partitions), None);

@@ -3,9 +3,9 @@
 use super::*;
 use futures::TryStreamExt;
 use keystead::config::Backend;
-use keystead::net::{BoxIo, Listener, Network, TcpNetwork};
-use keystead::node::Ports;
 use keystead::types::WatchRequest;
+use keystead_net::{BoxIo, Listener, Network, TcpNetwork};
+use keystead_node::Ports;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;

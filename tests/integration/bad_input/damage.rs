@@ -6,8 +6,8 @@ use crate::common::{TIMEOUT, addresses, free_ports, until};
 use keystead::Grid;
 use keystead::config::{Backend, NodeConfig};
 use keystead::error::{Code, Result};
-use keystead::node::Ended;
 use keystead::types::{KeyCodec, PartitionId, Value, ValueCodec};
+use keystead_node::Ended;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ async fn start_eager(seeds: &[String], listen: &str, data: &Path, backend: Backe
         backend,
         ..NodeConfig::default()
     };
-    let eager = |settings: &mut keystead::node::NodeSettings| {
+    let eager = |settings: &mut keystead_node::NodeSettings| {
         settings.housekeeping.checkpoint_bytes = 1;
         settings.housekeeping.replay_bytes = 0;
         settings.housekeeping.keep_entries = 0;

@@ -4,8 +4,8 @@ use crate::bad_input::process::{Start, at, wait_until};
 use crate::common::{addresses, free_ports};
 use keystead::Grid;
 use keystead::error::Code;
-use keystead::node::Ports;
-use keystead::storage::disk::{DirLock, Disk, DiskFile, OpenMode, StdDisk};
+use keystead_node::Ports;
+use keystead_storage::disk::{DirLock, Disk, DiskFile, OpenMode, StdDisk};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ async fn a_state_of_a_newer_format_is_left_alone() {
         backend: keystead::config::Backend::Memory,
         ..Default::default()
     };
-    let eager = |settings: &mut keystead::node::NodeSettings| {
+    let eager = |settings: &mut keystead_node::NodeSettings| {
         settings.housekeeping.checkpoint_bytes = 1;
         settings.housekeeping.replay_bytes = 0;
         settings.housekeeping.keep_entries = 0;

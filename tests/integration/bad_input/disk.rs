@@ -5,9 +5,9 @@ use crate::bad_input::process::{Start, at, keystead, wait_until};
 use crate::common::{TIMEOUT, addresses, free_ports, start_peer, until};
 use keystead::Grid;
 use keystead::error::Result;
-use keystead::node::{GridService, Ports};
-use keystead::storage::disk::{DirLock, Disk, DiskFile, OpenMode, StdDisk};
 use keystead::types::{KeyCodec, Op, ReadLevel, Reply, ReplyBody, Request, Value, ValueCodec};
+use keystead_node::{GridService, Ports};
+use keystead_storage::disk::{DirLock, Disk, DiskFile, OpenMode, StdDisk};
 use std::io;
 use std::path::Path;
 use std::process::Command;
@@ -107,8 +107,8 @@ async fn try_start_on(
     let on: Arc<dyn Disk> = Arc::new(disk.clone());
     let backend = {
         let on = on.clone();
-        move |dir: &Path| -> Result<Arc<dyn keystead::storage::backend::StateBackend>> {
-            Ok(Arc::new(keystead::storage::backend::MemoryBackend::open(on.clone(), dir)?))
+        move |dir: &Path| -> Result<Arc<dyn keystead_storage::backend::StateBackend>> {
+            Ok(Arc::new(keystead_storage::backend::MemoryBackend::open(on.clone(), dir)?))
         }
     };
     let ports =
@@ -141,7 +141,7 @@ async fn read(peer: &Grid, key: &str, level: ReadLevel) -> Result<Option<Value>>
     }
 }
 
-fn leads_nothing(partitions: &[keystead::node::PartitionInfo]) -> bool {
+fn leads_nothing(partitions: &[keystead_node::PartitionInfo]) -> bool {
     partitions.iter().all(|partition| partition.leader.as_deref().is_some_and(|leader| leader != "n1"))
 }
 
@@ -320,8 +320,8 @@ async fn checkpoints_are_retried_after_a_full_disk() {
     let (disk, states) = (Quota::default(), Quota::default());
     // Only the checkpoints' disk fills up, not the log's.
     let on: Arc<dyn Disk> = Arc::new(states.clone());
-    let backend = move |dir: &Path| -> Result<Arc<dyn keystead::storage::backend::StateBackend>> {
-        Ok(Arc::new(keystead::storage::backend::MemoryBackend::open(on.clone(), dir)?))
+    let backend = move |dir: &Path| -> Result<Arc<dyn keystead_storage::backend::StateBackend>> {
+        Ok(Arc::new(keystead_storage::backend::MemoryBackend::open(on.clone(), dir)?))
     };
     let ports = Ports {
         disk: Arc::new(disk),

@@ -86,7 +86,7 @@ async fn ten_thousand_connections_are_refused_beyond_the_limit() {
     let before = peer.resident_bytes();
     // The other tests share this process's file descriptors.
     let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    let most = keystead::net::open_files_limit().unwrap_or(1024).saturating_sub(open + 300).min(10_000);
+    let most = keystead_net::open_files_limit().unwrap_or(1024).saturating_sub(open + 300).min(10_000);
     let mut crowd: Vec<TcpStream> = Vec::with_capacity(most);
     for _ in 0..most {
         // The kernel may refuse the connection when its backlog is full.

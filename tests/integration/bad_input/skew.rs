@@ -2,8 +2,8 @@
 
 use crate::common::{Ahead, TIMEOUT, addresses, free_ports, start_peer, until};
 use keystead::Grid;
-use keystead::node::{GridService, Ports};
 use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead_node::{GridService, Ports};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

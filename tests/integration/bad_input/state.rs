@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use keystead::error::{Code, Result};
-use keystead::storage::backend::{ReopeningBackend, ReplicaKey, Rows, SledBackend, SledConfig, StateBackend};
 use keystead::types::GroupId;
+use keystead_storage::backend::{ReopeningBackend, ReplicaKey, Rows, SledBackend, SledConfig, StateBackend};
 use std::path::Path;
 use std::process::Command;
 

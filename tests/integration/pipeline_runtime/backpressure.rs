@@ -3,11 +3,11 @@
 use crate::common::{TIMEOUT, until};
 use crate::pipeline_runtime::peers::{PARTITIONS, Peers, report_until, stage};
 use keystead::clock::timeout;
-use keystead::node::{GridService, Node};
 use keystead::stream::engine::rows::id_of;
 use keystead::stream::engine::{Context, Operator, Record, StateId, StateSpec, StateView};
 use keystead::stream::*;
 use keystead::types::PartitionId;
+use keystead_node::{GridService, Node};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 

@@ -6,10 +6,10 @@ use keystead::GridBuilder;
 use keystead::client::TypedOptions;
 use keystead::clock::timeout;
 use keystead::error::Code;
-use keystead::node::GridService;
 use keystead::stream::engine::ErrorPolicy;
 use keystead::stream::*;
 use keystead::types::MapOptions;
+use keystead_node::GridService;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 

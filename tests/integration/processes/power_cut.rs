@@ -5,8 +5,8 @@ use crate::common::load::{Load, MAP, every_partition_answers, key};
 use crate::common::{TIMEOUT, process};
 use keystead::client::{Client, ClientConfig};
 use keystead::clock::{self, Instant};
-use keystead::node::ReplicaState;
 use keystead::types::{KeyCodec, Value, ValueCodec};
+use keystead_node::ReplicaState;
 use std::time::Duration;
 
 /// Reads a size setting from the environment. The defaults suit a debug build on a busy machine; the full run is

@@ -97,7 +97,7 @@ async fn replicas(client: &Client, wanted: usize) {
     let until = Instant::now() + TIMEOUT;
     loop {
         let partitions = client.partitions().await.unwrap_or_default();
-        let whole = |one: &keystead::node::PartitionInfo| {
+        let whole = |one: &keystead_node::PartitionInfo| {
             one.replicas.len() == wanted && one.leader.is_some() && one.under_replicated as usize == 3 - wanted
         };
         if !partitions.is_empty() && partitions.iter().all(whole) {
@@ -237,7 +237,7 @@ async fn two_of_five_recover_from_all_surviving_replicas() {
         assert!(Instant::now() < until, "the grid does not settle");
         clock::sleep(Duration::from_millis(100)).await;
     }
-    let held = |partition: &keystead::node::PartitionInfo| {
+    let held = |partition: &keystead_node::PartitionInfo| {
         partition.replicas.iter().any(|replica| ["n3", "n5"].contains(&replica.name.as_str()))
     };
     let partitions = client.partitions().await.expect("answers");

@@ -3,7 +3,7 @@
 use crate::common::{TIMEOUT, addresses, free_ports};
 use crate::tasks::grid::{Latch, start};
 use keystead::Grid;
-use keystead::meta::apps::{self, App};
+use keystead_meta::apps::{self, App};
 use std::path::Path;
 
 async fn start_one(dir: &Path) -> Grid {
@@ -35,7 +35,7 @@ async fn a_peer_reports_that_its_own_task_hides_that_of_an_app() {
 async fn a_leader_with_old_metadata_does_not_refuse_a_new_task() {
     use crate::tasks::grid::json;
     use keystead::error::Code;
-    use keystead::planted::freeze_views;
+    use keystead_base::planted::freeze_views;
 
     let dir = tempfile::tempdir().unwrap();
     let grid = start_one(dir.path()).await;

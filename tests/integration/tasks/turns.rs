@@ -6,8 +6,8 @@ use grid_proto::keystead::v1;
 use keystead::client::{Progress, SubmitOptions};
 use keystead::compute::count_entries;
 use keystead::error::Code;
-use keystead::node::GridService;
 use keystead::types::Value;
+use keystead_node::GridService;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

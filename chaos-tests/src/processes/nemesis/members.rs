@@ -6,8 +6,8 @@ use crate::processes::converge::lacking;
 use crate::processes::fleet::Fleet;
 use keystead::client::Client;
 use keystead::error::Code;
-use keystead::node::MemberState;
 use keystead::types::NodeId;
+use keystead_node::MemberState;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 

@@ -14,7 +14,7 @@ use super::timeline::Timeline;
 use crate::dice::Dice;
 use keystead::client::Client;
 use keystead::clock::{Instant, sleep};
-use keystead::node::{PartitionInfo, ReplicaState};
+use keystead_node::{PartitionInfo, ReplicaState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;

@@ -1,5 +1,5 @@
 use super::*;
-use keystead::net::{BoxIo, Network, TcpFrom};
+use keystead_net::{BoxIo, Network, TcpFrom};
 use std::io::ErrorKind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -15,9 +15,9 @@ use super::wire::{Fate, Half};
 use crate::checks::Violation;
 use keystead::clock::sleep;
 use keystead::error::Code;
-use keystead::partition::rows;
-use keystead::raft::network::kind;
 use keystead::types::AckLevel;
+use keystead_partition::rows;
+use keystead_raft::network::kind;
 use std::time::Duration;
 
 pub(super) fn not_before_the_commit(seed: u64) -> Vec<Violation> {

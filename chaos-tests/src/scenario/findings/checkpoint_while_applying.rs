@@ -16,11 +16,11 @@ use crate::disk::{Mount, SimDisk};
 use crate::ports::SimThreads;
 use bytes::Bytes;
 use keystead::error::Result;
-use keystead::partition::entry::{Batch, Change, Marker, PartitionEntry, RemovalCause, RowWrite};
-use keystead::partition::{Memory, ReplicaMachine, ReplicaState, rows};
-use keystead::raft::{Committed, LogId, Machine, decode_entry_id};
-use keystead::storage::backend::{MemoryBackend, ReplicaKey, Rows, StateBackend};
 use keystead::types::{GroupId, MapId, RunId, StoredValue, Value, slot_of};
+use keystead_partition::entry::{Batch, Change, Marker, PartitionEntry, RemovalCause, RowWrite};
+use keystead_partition::{Memory, ReplicaMachine, ReplicaState, rows};
+use keystead_raft::{Committed, LogId, Machine, decode_entry_id};
+use keystead_storage::backend::{MemoryBackend, ReplicaKey, Rows, StateBackend};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 

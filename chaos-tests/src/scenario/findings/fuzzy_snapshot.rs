@@ -13,7 +13,7 @@ use super::replica::{Rows, batch};
 use super::trio::{Death, Trio, direct};
 use super::wire::{Fate, Half, LOG};
 use crate::checks::Violation;
-use keystead::raft::network::kind;
+use keystead_raft::network::kind;
 use std::collections::BTreeMap;
 
 const KEYS: u64 = 24;

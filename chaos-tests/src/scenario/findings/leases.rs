@@ -13,8 +13,8 @@ use super::trio::{Death, Trio, direct};
 use super::wire::Half;
 use crate::checks::Violation;
 use keystead::clock::{Instant, sleep};
-use keystead::raft::Reason;
-use keystead::raft::network::kind;
+use keystead_raft::Reason;
+use keystead_raft::network::kind;
 use std::time::Duration;
 
 /// What happens after 2's acknowledgement.

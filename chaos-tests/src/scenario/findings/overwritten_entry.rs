@@ -10,7 +10,7 @@ use super::ask::{increment, is_unknown, put, stamp};
 use super::trio::{Trio, direct};
 use super::wire::Half;
 use crate::checks::Violation;
-use keystead::raft::network::kind;
+use keystead_raft::network::kind;
 
 pub(super) fn by_an_entry(seed: u64) -> Vec<Violation> {
     direct(seed, |trio| script(trio, false))

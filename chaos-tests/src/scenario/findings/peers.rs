@@ -16,14 +16,14 @@ use keystead::client::{Client, ClientConfig};
 use keystead::clock::{Instant, sleep};
 use keystead::compute::JobContext;
 use keystead::config::NodeConfig;
-use keystead::membership::{ChitchatMembership, ChitchatOptions};
-use keystead::node::{Ended, Node, Ports};
-use keystead::raft::LeaderObserver;
-use keystead::storage::backend::MemoryBackend;
-use keystead::storage::disk::Disk;
 use keystead::stream::{Generator, Pipeline, ToMap};
 use keystead::types::{KeyCodec, ValueCodec};
 use keystead::{Grid, TaskError};
+use keystead_net::membership::{ChitchatMembership, ChitchatOptions};
+use keystead_node::{Ended, Node, Ports};
+use keystead_raft::LeaderObserver;
+use keystead_storage::backend::MemoryBackend;
+use keystead_storage::disk::Disk;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -255,7 +255,7 @@ async fn peer(
         membership: Arc::new(ChitchatMembership::new(Arc::new(life.transport()), ChitchatOptions::default())),
         backend: Arc::new(move |dir| Ok(Arc::new(MemoryBackend::open(on.clone(), dir)?))),
     };
-    let adjust = move |settings: &mut keystead::node::NodeSettings| {
+    let adjust = move |settings: &mut keystead_node::NodeSettings| {
         settings.group.on_leader = Some(observer);
         settings.peer.grpc.keepalive = None;
         settings.peer.max_handlers = setting.calls.unwrap_or(settings.peer.max_handlers);

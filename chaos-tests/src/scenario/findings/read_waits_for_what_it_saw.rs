@@ -10,7 +10,7 @@ use super::trio::{Death, Trio, direct, direct_asking};
 use super::wire::{Fate, Half};
 use crate::checks::Violation;
 use keystead::clock::sleep;
-use keystead::raft::network::kind;
+use keystead_raft::network::kind;
 use std::time::Duration;
 
 pub(super) fn scenario(seed: u64) -> Vec<Violation> {

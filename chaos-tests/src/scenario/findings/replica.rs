@@ -8,19 +8,19 @@ use crate::disk::SimDisk;
 use crate::ports::{SimClock, SimRandom, SimThreads};
 use bytes::Bytes;
 use keystead::clock::Gate;
-use keystead::partition::entry::{Batch, Marker, PartitionEntry, RowWrite};
-use keystead::partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer};
-use keystead::partition::{
-    MapDirectory, Memory, ReplicaMachine, ReplicaState, SlotView, TaskCall, TaskOutcome, TaskRunner, rows,
-};
-use keystead::raft::network::{GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig};
-use keystead::raft::{Confirmer, EntryPayload, Group, GroupConfig, LogStore, Verdict, decode_entry};
-use keystead::storage::backend::{MemoryBackend, ReplicaKey, StateBackend};
-use keystead::storage::disk::Disk;
-use keystead::storage::log::{GroupLog, LogConfig, SharedLog};
 use keystead::types::{
     GroupId, KeyCodec, MapDescriptor, MapId, MapSpec, NodeId, RunId, StoredValue, Value, ValueCodec, slot_of,
 };
+use keystead_partition::entry::{Batch, Marker, PartitionEntry, RowWrite};
+use keystead_partition::executor::{Executor, ExecutorConfig, ExecutorParts, ExecutorStats, Pacer};
+use keystead_partition::{
+    MapDirectory, Memory, ReplicaMachine, ReplicaState, SlotView, TaskCall, TaskOutcome, TaskRunner, rows,
+};
+use keystead_raft::network::{GroupNetwork, IncomingSnapshotConfig, IncomingSnapshots, RaftNetworkConfig};
+use keystead_raft::{Confirmer, EntryPayload, Group, GroupConfig, LogStore, Verdict, decode_entry};
+use keystead_storage::backend::{MemoryBackend, ReplicaKey, StateBackend};
+use keystead_storage::disk::Disk;
+use keystead_storage::log::{GroupLog, LogConfig, SharedLog};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

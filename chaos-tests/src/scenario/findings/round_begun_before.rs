@@ -11,7 +11,7 @@ use super::trio::{Trio, direct_asking};
 use super::wire::{ALL as ALL_KINDS, Fate, Half, LOG};
 use crate::checks::Violation;
 use keystead::clock::sleep;
-use keystead::raft::network::kind;
+use keystead_raft::network::kind;
 use std::time::Duration;
 
 pub(super) fn scenario(seed: u64) -> Vec<Violation> {

@@ -14,8 +14,8 @@ use futures::future::{join_all, try_join_all};
 use keystead::client::Client;
 use keystead::clock::{sleep, timeout};
 use keystead::error::Error;
-use keystead::node::GridService;
 use keystead::types::{KeyCodec, PartitionId, Value, ValueCodec};
+use keystead_node::GridService;
 use std::cell::Cell;
 use std::time::Duration;
 

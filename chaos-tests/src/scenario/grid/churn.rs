@@ -8,7 +8,7 @@ use crate::dice::Dice;
 use crate::machine::Life;
 use keystead::client::Client;
 use keystead::clock::{Instant, sleep};
-use keystead::node::MemberState;
+use keystead_node::MemberState;
 use std::time::Duration;
 
 /// Poll interval.

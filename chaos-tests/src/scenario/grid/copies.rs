@@ -7,12 +7,11 @@ use crate::checks::Violation;
 use crate::dice::Dice;
 use crate::machine::Life;
 use grid_proto::keystead::v1;
-use keystead::api::wire;
 use keystead::client::Client;
 use keystead::clock::{Instant, sleep, timeout};
 use keystead::error::{Code, Error, Result};
-use keystead::net::grpc::{GrpcConfig, channel};
 use keystead::types::{KeyCodec, MapOptions, MapSpec, Value, ValueCodec};
+use keystead_net::grpc::{GrpcConfig, channel};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,8 +133,8 @@ impl Writer {
             let config = GrpcConfig { keepalive: None, ..GrpcConfig::default() };
             let channel = channel(Arc::new(self.life.network.clone()), address, &config).await?;
             let mut watch = v1::watch_client::WatchClient::new(channel);
-            let reply = watch.get_local(request).await.map_err(|status| wire::error_from_status(&status))?;
-            wire::local_entry_from_wire(reply.into_inner())
+            let reply = watch.get_local(request).await.map_err(|status| keystead_wire::error_from_status(&status))?;
+            keystead_wire::local_entry_from_wire(reply.into_inner())
         };
         let late = |_| Err(Error::new(Code::PeerUnreachable, "no answer in time"));
         let local = timeout(ATTEMPT, asked).await.unwrap_or_else(late)?;

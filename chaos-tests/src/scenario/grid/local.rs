@@ -5,8 +5,8 @@ use super::workload::{self, MAP};
 use crate::checks::LocalRead;
 use keystead::Grid;
 use keystead::clock::sleep;
-use keystead::node::{Ended, GridService};
 use keystead::types::{AckLevel, Op, ReadLevel, ReplyBody, Request};
+use keystead_node::{Ended, GridService};
 use std::time::Duration;
 
 /// Poll interval.

@@ -8,8 +8,8 @@ use crate::checks::{self, Copied, Violation};
 use crate::machine::Life;
 use keystead::client::Client;
 use keystead::clock::{Instant, sleep, sleep_until};
-use keystead::node::{MemberInfo, MemberState, Node, PartitionInfo, ReplicaState};
 use keystead::types::{GroupId, NodeId, ReplicaId};
+use keystead_node::{MemberInfo, MemberState, Node, PartitionInfo, ReplicaState};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

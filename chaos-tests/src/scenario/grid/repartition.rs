@@ -12,7 +12,7 @@ use crate::simulation::Simulation;
 use crate::{tally, trace};
 use keystead::Client;
 use keystead::clock::sleep;
-use keystead::meta::MetaView;
+use keystead_meta::MetaView;
 use std::time::Duration;
 
 /// The counts that one run moves between. Each divides the next.

@@ -2,7 +2,7 @@
 
 use crate::dice::Dice;
 use crate::simulation::Simulation;
-use keystead::partition::MemoryLimit;
+use keystead_partition::MemoryLimit;
 use std::cell::Cell;
 
 const PORT: u16 = 7401;

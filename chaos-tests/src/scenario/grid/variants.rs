@@ -71,7 +71,7 @@ impl Kind {
             Kind::Harsh => {}
             Kind::LateProposals => {
                 #[cfg(feature = "faults")]
-                keystead::planted::lose_proposals(LOSE_EVERY);
+                keystead_base::planted::lose_proposals(LOSE_EVERY);
                 (shape.partitions, shape.clients) = (1, 6);
             }
             Kind::LocalReads => {
@@ -149,7 +149,7 @@ impl Kind {
             }
             Kind::Idle => ("partitions that rested when something broke", *records.rested.borrow(), PARKED),
             #[cfg(feature = "faults")]
-            Kind::LateProposals => ("proposals lost", keystead::planted::proposals_lost(), LOST),
+            Kind::LateProposals => ("proposals lost", keystead_base::planted::proposals_lost(), LOST),
             Kind::Elastic => return elastic::too_little(records),
             _ => return None,
         };

@@ -4,8 +4,8 @@ use super::peer::{FAIL, KEEP, PANIC};
 use crate::checks::{self, Violation};
 use crate::dice::Dice;
 use crate::history::Action;
-use keystead::ring;
 use keystead::types::{PartitionId, Slot, slot_of};
+use keystead_meta::ring;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The map of numbers.

@@ -2,7 +2,7 @@
 //! cannot be a torn write, so recovery must report and retire the entry's replica and keep all other replicas' data.
 
 use crate::dice::Dice;
-use keystead::storage::disk::{Disk, OpenMode};
+use keystead_storage::disk::{Disk, OpenMode};
 use std::io;
 use std::path::Path;
 

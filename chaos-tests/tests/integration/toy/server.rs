@@ -3,8 +3,8 @@
 use crate::toy::Bug;
 use chaos_tests::machine::Life;
 use keystead::clock::{spawn, timeout};
-use keystead::net::{BoxIo, Network};
-use keystead::storage::disk::{Disk, DiskFile, OpenMode};
+use keystead_net::{BoxIo, Network};
+use keystead_storage::disk::{Disk, DiskFile, OpenMode};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

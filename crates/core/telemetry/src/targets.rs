@@ -1,5 +1,5 @@
-//! Log targets by their paths in the `keystead` crate. Events are emitted by the layer crates, under other names, but
-//! filters and log processors know them as `keystead::raft` and so on.
+//! The documented names of log targets. Events are emitted by the layer crates, under other names, but filters and log
+//! processors know them as `keystead::raft` and so on.
 
 use std::fmt;
 use tracing::{Event, Subscriber};
@@ -7,7 +7,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-/// Each public path, and the module that it re-exports. A module comes before those that contain it.
+/// Each public name, and the module that it stands for. A module comes before those that contain it.
 const MODULES: &[(&str, &str)] = &[
     ("keystead::access", "keystead_node::access"),
     ("keystead::compute", "keystead_partition::compute"),
@@ -35,7 +35,7 @@ fn below<'a>(path: &'a str, module: &str) -> Option<&'a str> {
     path.strip_prefix(module).filter(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-/// Adds to each directive of a `RUST_LOG` filter those for the modules that its target re-exports.
+/// Adds to each directive of a `RUST_LOG` filter those for the modules that its target stands for.
 pub(crate) fn translate_filter(filter: &str) -> String {
     let mut directives = Vec::new();
     for directive in filter.split(',') {

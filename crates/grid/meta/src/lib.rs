@@ -65,12 +65,3 @@ pub use rows::{
 };
 pub use view::{MetaView, Versioned};
 pub use voters::{META_VOTERS_MAX, meta_voters, spare_voters};
-
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    BootstrapPeer as Founder, BootstrapRecord as FoundingRecord, GridBootstrapPeer as GridFounder,
-    Liveness as Standing, MAX_BOOTSTRAP_PEERS as FOUNDERS_MAX, SurvivingReplica as Remains,
-    bootstrap_rows as founding_rows, force_recovered_meta as meta_founded_anew,
-    force_recovered_partitions as partitions_founded_anew,
-};

@@ -30,8 +30,6 @@ mod watch;
 pub use executor::cancelled::Cancelled;
 pub use executor::heat::{Heat, HeatReading};
 pub use fence::Fence;
-#[doc(hidden)]
-pub use keystead_base::flow::{BackgroundThrottle as Ease, background::Priority as Haste};
 pub use keystead_base::types::HotKey;
 #[doc(hidden)]
 pub use keystead_storage::lsm::ReadAhead;
@@ -53,7 +51,3 @@ pub use state::replica::ReplicaState;
 pub use state::snapshot::ReplicaMachine;
 pub use watch::follow::{Step, WatchTarget};
 pub use watch::replicated_map::{CopyPool, MapCopies, MapCopy};
-
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{EntryPosition as Place, SweepCursor as Hand, WatchTarget as Followed};

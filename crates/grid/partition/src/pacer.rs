@@ -86,13 +86,6 @@ impl Pacer {
         })
     }
 
-    /// Whether an optional leadership transfer should start now. Always true.
-    #[doc(hidden)]
-    #[deprecated(note = "the peer schedules leadership transfers automatically")]
-    pub fn is_lull(&self) -> bool {
-        true
-    }
-
     /// Registers a partition that this peer has begun to lead.
     pub(crate) fn led(self: &Arc<Self>) -> LeaderGuard {
         self.led.fetch_add(1, Relaxed);

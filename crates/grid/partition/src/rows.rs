@@ -7,10 +7,6 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use keystead_base::types::{JobId, MapId, SLOTS, SessionId, Slot};
 
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{packed_reply_row as lot_row, parse_packed_reply_row as parse_lot_row};
-
 /// The kind of a row. The numbers 6, 7, 8 and 10 are those of pipelines: see `keystead_stream::engine::rows`.
 /// 11 and 13 are those of Redis collections, 14 of sequences, 15 to 17 of journals, 18 and 19 of indexes, 20 of
 /// producers, 21 to 23 of transactions, and 24 and 25 of splits and merges.

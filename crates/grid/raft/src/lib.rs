@@ -43,10 +43,3 @@ pub use types::{
     Vote,
 };
 pub use witness::{LogPosition, ReplicaEvent, SavedVote, Witness};
-
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    LeaderContact as Standing, LogPosition as LogPlace, ReplicaEvent as Deed, SnapshotChunks as Pieces,
-    TICK_INTERVAL as PULSE,
-};

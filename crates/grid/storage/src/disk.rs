@@ -12,10 +12,6 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::DiskSpace as DiskRoom;
-
 /// Whether the error means a full disk, an exceeded quota or an exceeded file size limit.
 pub fn is_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};

@@ -9,7 +9,6 @@
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 
 mod access;
-pub mod authorize;
 mod cluster;
 mod details;
 pub mod dev;

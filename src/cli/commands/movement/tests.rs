@@ -1,8 +1,8 @@
 //! Tests of waiting for a member to drain, with scripted poll results.
 
 use super::*;
-use crate::node::ReplicaInfo;
 use crate::types::PartitionId;
+use keystead_node::ReplicaInfo;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 

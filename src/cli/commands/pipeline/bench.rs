@@ -3,7 +3,6 @@
 use super::follow::follow;
 use super::{Out, print_json, print_line};
 use crate::cli::args::BenchArgs;
-use crate::cli::commands::bench::LoadArgs;
 use crate::cli::signals::Signals;
 use crate::client::{Pipelines, RunningPipeline};
 use crate::clock::{Random, SystemClock, SystemRandom, WallClock};
@@ -19,12 +18,12 @@ const ACKNOWLEDGE_EVERY: usize = 8_192;
 /// After this time without samples, the pipeline may be waiting for an acknowledgement.
 const SILENCE: Duration = Duration::from_secs(2);
 
-pub(crate) async fn bench(pipelines: &Pipelines, args: &BenchArgs, load: &LoadArgs, out: Out<'_>) -> Result<()> {
+pub(crate) async fn bench(pipelines: &Pipelines, args: &BenchArgs, out: Out<'_>) -> Result<()> {
     let mut signals = Signals::new()?;
     let name = format!("bench-{:08x}", SystemRandom.next_u64() as u32);
-    let mut arguments = json!({ "events": args.ops, "users": args.keys, "total": load.total, "rate": load.rate });
+    let mut arguments = json!({ "events": args.ops, "users": args.keys, "total": args.total, "rate": args.rate });
     // Earlier releases refuse the field.
-    if load.skewed {
+    if args.skewed {
         arguments["skewed"] = true.into();
     }
     let pipeline = pipelines.get(&name);
@@ -46,7 +45,7 @@ pub(crate) async fn bench(pipelines: &Pipelines, args: &BenchArgs, load: &LoadAr
         }
         _ => Ok(()),
     };
-    let printed = measured.and_then(|(report, latencies)| print(&report, &latencies, args, load, out));
+    let printed = measured.and_then(|(report, latencies)| print(&report, &latencies, args, out));
     cancelled.and(printed)
 }
 
@@ -79,13 +78,7 @@ async fn latencies(pipeline: &RunningPipeline) -> Result<Histogram<u64>> {
     }
 }
 
-fn print(
-    report: &PipelineReport,
-    latencies: &Histogram<u64>,
-    args: &BenchArgs,
-    load: &LoadArgs,
-    out: Out<'_>,
-) -> Result<()> {
+fn print(report: &PipelineReport, latencies: &Histogram<u64>, args: &BenchArgs, out: Out<'_>) -> Result<()> {
     let stage = report.stages.iter().find(|stage| stage.uid == TOTALS);
     let (Some(stage), Some(finished_ms)) = (stage, report.info.finished_ms) else {
         return Err(Error::internal("the finished benchmark has no figures"));
@@ -104,8 +97,8 @@ fn print(
         "seconds": seconds,
         "keys": args.keys,
         "load": "pipeline",
-        "total": load.total,
-        "rate": load.rate,
+        "total": args.total,
+        "rate": args.rate,
         "latency_samples": latencies.len(),
         "state_bytes": stage.state_bytes,
         // Text, because many JSON readers round 64-bit numbers.

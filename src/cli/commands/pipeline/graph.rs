@@ -152,13 +152,6 @@ pub(crate) async fn graph(args: &GraphArgs, security: &SecurityArgs, out: Out<'_
     })
 }
 
-async fn launch(client: &Client, name: &str, arguments: &Arguments) -> Result<RunningPipeline> {
-    client.pipelines().launch_as(name, job::KIND, arguments).await.map_err(|error| match error.code {
-        Code::NoSuchTask => error.remedy("upgrade every peer; graph algorithms need 0.1.2"),
-        _ => error,
-    })
-}
-
 /// The job is named after its map, so the same command waits for one that was left running.
 async fn store(client: &Client, map: &str, arguments: &Arguments, json: bool, out: Out<'_>) -> Result<()> {
     let (name, pipelines) = (format!("graph-{map:.90}"), client.pipelines());
@@ -170,7 +163,7 @@ async fn store(client: &Client, map: &str, arguments: &Arguments, json: bool, ou
         let remedy = format!("choose another name, or run `keystead drop {map}` first");
         return Err(Error::new(Code::MapExists, format!("there is a map {map:?} already")).remedy(remedy));
     }
-    let pipeline = launch(client, &name, arguments).await?;
+    let pipeline = client.pipelines().launch_as(&name, job::KIND, arguments).await?;
     let report = match follow(&pipeline, |_, _| false).await {
         Ok(report) => report,
         Err(error) => {
@@ -192,7 +185,7 @@ async fn store(client: &Client, map: &str, arguments: &Arguments, json: bool, ou
 
 async fn print(client: &Client, arguments: &Arguments, json: bool, out: Out<'_>) -> Result<()> {
     let (name, mut signals) = (format!("graph-{:016x}", RandomState::new().hash_one(0)), Signals::new()?);
-    let pipeline = launch(client, &name, arguments).await?;
+    let pipeline = client.pipelines().launch_as(&name, job::KIND, arguments).await?;
     let printed = tokio::select! {
         printed = print_rows(&pipeline, arguments.algorithm, json, out) => printed,
         () = pipe::output_closed() => Ok(()),

@@ -2,12 +2,12 @@
 
 use super::Out;
 use super::args::{StateArgs, SubscribeArgs};
-use crate::api::wire::msgpack_as_json;
 use crate::cli::render::escape;
 use crate::cli::render::pipe::output_closed;
 use crate::client::RunningPipeline;
 use crate::error::{Code, Error, Result};
 use crate::stream::{Output, StateEntry};
+use keystead_wire::msgpack_as_json;
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 

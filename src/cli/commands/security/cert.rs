@@ -3,8 +3,8 @@
 use super::Out;
 use crate::cli::render::output;
 use crate::error::{Code, Error, Result};
-use crate::net::invalid_tls;
 use clap::{Args, Subcommand};
+use keystead_net::invalid_tls;
 use keystead_security::tls::cert::{self, Description, Identity, format_time};
 use serde_json::json;
 use std::fs::File;

@@ -4,7 +4,7 @@
 //! that began with it.
 
 use crate::config::parse_size;
-use crate::storage::disk::{Disk, StdDisk};
+use keystead_storage::disk::{Disk, StdDisk};
 use std::io;
 use std::path::Path;
 

@@ -4,7 +4,7 @@ use crate::cli::render::escape;
 use crate::config::{NodeConfig, Setting, Settings};
 use crate::error::{Code, Error, Result};
 use crate::grid::Grid;
-use crate::node::{GridService, Node};
+use keystead_node::{GridService, Node};
 use keystead_telemetry::export::{Config, Exporter, Source};
 use keystead_telemetry::logs::{self, Format};
 use keystead_telemetry::{Invalid, spans};

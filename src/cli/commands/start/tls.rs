@@ -3,8 +3,8 @@
 use crate::config::{NodeConfig, Options, Setting, Settings};
 use crate::error::{Code, Error, Result};
 use crate::grid::GridBuilder;
-use crate::net::TlsMode;
-use crate::net::invalid_tls;
+use keystead_net::TlsMode;
+use keystead_net::invalid_tls;
 
 const FILES: [Setting; 3] = [Setting::TlsCert, Setting::TlsKey, Setting::TlsCa];
 

@@ -3,8 +3,8 @@
 use super::{one_peer, refusal, rows, run, text};
 use crate::pipeline_runtime::peers::Peers;
 use keystead::client::{Json, TypedOptions};
-use keystead::node::GridService;
 use keystead::{Client, Grid};
+use keystead_node::GridService;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};

@@ -24,8 +24,6 @@ mod tree;
 mod value;
 mod watch;
 
-#[doc(hidden)]
-pub use crate::flow::{LatencySummary as Took, LatencyWindow as Lately};
 pub use codec::{Codec, Json, Msgpack, Plain};
 pub use cursor::Cursor;
 pub use hot_key::HotKey;
@@ -44,7 +42,3 @@ pub use watch::Origin;
 pub use watch::{
     Position, RemovalCause, WatchEvent, WatchKeys, WatchKind, WatchMessage, WatchRequest, WatchStart, WatchToken,
 };
-
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{MAX_ABANDONED_RANGES as MAX_GIVEN_UP, SlotSet as Reach};

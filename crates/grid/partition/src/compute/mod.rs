@@ -38,10 +38,6 @@ pub use replicated::Replicated;
 pub use runner::{RunnerConfig, RunnerStats, ThreadPoolRunner};
 pub use scatter::{CancellationCheck, PartitionScan, Reduced, ResultMap, Scatter};
 
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::CancellationCheck as GoOn;
-
 #[cfg(test)]
 mod fake_view;
 #[cfg(test)]

@@ -45,8 +45,6 @@ use heat::{Heat, HeatReading};
 use keystead_base::clock::{self, Instant, Random, WallClock};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::FlowControl;
-#[doc(hidden)]
-pub use keystead_base::flow::{CommitSummary as Lately, CommitTimes as Times};
 use keystead_base::types::{GroupId, MapDescriptor, NodeId, Reply, Request, RunId};
 use keystead_raft::{Confirmer, Group, Leadership, Verdict};
 pub use port::Commit;

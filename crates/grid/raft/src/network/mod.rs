@@ -34,13 +34,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    IncomingSnapshotConfig as ReceptionConfig, IncomingSnapshots as Receptions,
-    is_leadership_transfer as is_handed_over,
-};
-
 /// Raft's frame kinds; 1 to 15 are reserved for it.
 pub mod kind {
     /// An append without entries.

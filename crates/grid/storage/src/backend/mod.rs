@@ -40,10 +40,6 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 
-// Names of release 0.1.0.
-#[doc(hidden)]
-pub use self::{STAGING_DIR as LANDED, StagingBackend as LandingBackend};
-
 /// Key of a replica's checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaKey {

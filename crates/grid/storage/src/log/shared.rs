@@ -8,7 +8,8 @@ use super::{LogHealth, LogStats, Recovery, ReplicaKey, open};
 use crate::disk::Disk;
 use keystead_base::clock::{Instant, Threads};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, Lately, ReplicaId, Took};
+use keystead_base::flow::{LatencySummary, LatencyWindow};
+use keystead_base::types::{GroupId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -47,7 +48,7 @@ pub(super) struct Shared {
     registry: Mutex<Registry>,
     stats: Mutex<LogStats>,
     /// The start of measurement, and recent latencies of writes including their sync.
-    took: Mutex<(Instant, Lately)>,
+    took: Mutex<(Instant, LatencyWindow)>,
     /// The length of the current series of slow writes, and when the last one ended.
     slow: Mutex<Option<(u32, Instant)>>,
 }
@@ -56,7 +57,7 @@ impl Shared {
     pub(super) fn new(queue: Queue, files: Arc<Files>, threads: Arc<dyn Threads>, registry: Registry) -> Shared {
         let (health, stopped) = (watch::Sender::new(LogHealth::Ok), watch::Sender::new(false));
         let (registry, stats) = (Mutex::new(registry), Mutex::default());
-        let took = Mutex::new((Instant::now(), Lately::default()));
+        let took = Mutex::new((Instant::now(), LatencyWindow::default()));
         let (opened_at, acknowledged) = Default::default();
         Shared {
             queue,
@@ -93,7 +94,7 @@ impl Shared {
     }
 
     /// Recent latency of writes including their sync.
-    pub(super) fn took(&self) -> Took {
+    pub(super) fn took(&self) -> LatencySummary {
         let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
         let (start, window) = &mut *took;
         window.summary(start.elapsed())
@@ -280,7 +281,7 @@ impl SharedLog {
     }
 
     /// Recent latency of writes including their sync.
-    pub fn took(&self) -> Took {
+    pub fn took(&self) -> LatencySummary {
         self.shared().took()
     }
 

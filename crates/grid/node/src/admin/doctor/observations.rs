@@ -1,7 +1,8 @@
 //! The observations that `doctor` evaluates: each peer's report and the cluster metadata. Plain data. Reports are sent
 //! as MessagePack with field names, so that peers of different versions can decode them.
 
-use keystead_base::types::{GroupId, NodeId, PartitionId, Took};
+use keystead_base::flow::LatencySummary;
+use keystead_base::types::{GroupId, NodeId, PartitionId};
 use keystead_meta::MemberIntent;
 use keystead_partition::HotKey;
 use keystead_storage::disk::DiskSpace;
@@ -17,7 +18,7 @@ pub struct PeerReport {
     /// How far its clock is ahead of the members' median, in milliseconds.
     pub clock_offset_ms: i64,
     /// The recent latency of its log writes, including syncs.
-    pub syncs: Took,
+    pub syncs: LatencySummary,
     /// The disk space of its data directory, if known.
     pub disk: Option<DiskSpace>,
     /// Whether its log cannot be written because the disk is full.
@@ -256,7 +257,7 @@ mod tests {
             certificate: None,
             trouble: Some("t".to_owned()),
             clock_offset_ms: -4,
-            syncs: Took { count: 5, p50_us: 6, p99_us: 7, max_us: 8 },
+            syncs: LatencySummary { count: 5, p50_us: 6, p99_us: 7, max_us: 8 },
             disk: Some(DiskSpace { free: 9, total: 10 }),
             disk_full: true,
             memory_used: 11,

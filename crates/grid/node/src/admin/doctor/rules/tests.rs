@@ -5,7 +5,8 @@ use crate::admin::doctor::observations::{
     Busy, GridObservations, Lag, Ongoing, PartitionObservations, PeerObservations, PeerReport,
 };
 use Severity::{Critical, Note, Warning};
-use keystead_base::types::{GroupId, NodeId, PartitionId, Took};
+use keystead_base::flow::LatencySummary;
+use keystead_base::types::{GroupId, NodeId, PartitionId};
 use keystead_meta::MemberIntent;
 use keystead_partition::HotKey;
 use keystead_storage::disk::DiskSpace;
@@ -20,7 +21,7 @@ fn healthy() -> GridObservations {
         let led = (0..PARTITIONS).filter(|id| nodes(*id)[0] == NodeId(number)).map(|id| PartitionId(id).group());
         let meta = (number == 1).then_some(GroupId::META);
         let report = PeerReport {
-            syncs: Took { count: 1_000, p50_us: 800, p99_us: 3_000, max_us: 9_000 },
+            syncs: LatencySummary { count: 1_000, p50_us: 800, p99_us: 3_000, max_us: 9_000 },
             disk: Some(DiskSpace { free: 500 << 30, total: 1_000 << 30 }),
             memory_used: 40 << 20,
             memory_limit: 100 << 20,
@@ -294,7 +295,7 @@ fn clocks() {
 fn disks() {
     let slow = |p99_us, count| {
         move |observations: &mut GridObservations| {
-            report(observations, 2).syncs = Took { count, p50_us: 9_000, p99_us, max_us: p99_us }
+            report(observations, 2).syncs = LatencySummary { count, p50_us: 9_000, p99_us, max_us: p99_us }
         }
     };
     check("few syncs", slow(900_000, 19), &[]);

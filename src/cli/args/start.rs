@@ -1,13 +1,70 @@
 //! Options of `start`.
 
-use crate::cli::args::StartArgs;
 use crate::config::{Listeners, Protocol, Setting, Settings};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use std::path::PathBuf;
 
-#[derive(Debug, Default, Args)]
-pub(crate) struct Start {
-    #[command(flatten)]
-    pub(crate) peer: StartArgs,
+/// `start`. Every option can also come from a `KEYSTEAD_*` variable or from the file.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Options override environment variables (KEYSTEAD_LISTEN and so on), which override the file. The log goes to \
+     standard error; RUST_LOG=warn reduces it.\n\nExample, three peers on one machine:\n  \
+     S=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403\n  keystead start --name n1 --listen 127.0.0.1:7401 --seeds $S \
+     &\n  keystead start --name n2 --listen 127.0.0.1:7402 --seeds $S &\n  keystead start --name n3 --listen \
+     127.0.0.1:7403 --seeds $S &"
+)]
+pub(crate) struct StartArgs {
+    /// The peer's name, for people [default: from its address, as n7401 or n7401-10.0.0.5]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Listen address for clients and peers; port 0 picks a free port [default: 127.0.0.1:7401]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) listen: Option<String>,
+    /// Address advertised to clients and peers [default: the listen address]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) advertise: Option<String>,
+    /// Address for the console, the REST API, /healthz, /readyz and /metrics [default: disabled]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) http: Option<String>,
+    /// Addresses to find the grid by, in any order; a name stands for all its addresses
+    /// [default: none, a grid of one]
+    #[arg(long, value_name = "A,B,C", value_delimiter = ',')]
+    pub(crate) seeds: Option<Vec<String>>,
+    /// The data directory [default: the platform's, with keystead/LISTEN_PORT]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    /// Pins the partitions of a new grid; `keystead repartition` changes them later
+    /// [default: the grid chooses, by its peers, data and load]
+    #[arg(long)]
+    pub(crate) partitions: Option<u32>,
+    /// Replicas per partition of a new grid [default: 3]
+    #[arg(long)]
+    pub(crate) replicas: Option<u32>,
+    /// Storage backend: sled, memory or fjall (if compiled in) [default: sled]
+    #[arg(long, value_parser = backend)]
+    pub(crate) backend: Option<crate::config::Backend>,
+    /// RAM limit, such as 512MiB, or none; rows that do not fit are served from disk, but the memory backend refuses
+    /// writes [default: in a container a share of its limit, otherwise none]
+    #[arg(long, value_name = "SIZE")]
+    pub(crate) memory_limit: Option<String>,
+    /// The peer's zone
+    #[arg(long)]
+    pub(crate) zone: Option<String>,
+    /// The peer's share of partitions, relative to the others' [default: 1]
+    #[arg(long)]
+    pub(crate) weight: Option<u32>,
+    /// Allow a network-reachable address even though traffic is not encrypted
+    #[arg(long)]
+    pub(crate) insecure: bool,
+    /// Stop when standard input ends; for programs that start peers
+    #[arg(long, hide = true)]
+    pub(crate) exit_with_parent: bool,
+    /// Source address for connections to other peers, so that a proxy can identify them
+    #[arg(long, hide = true, value_name = "IP")]
+    pub(crate) connect_from: Option<std::net::IpAddr>,
+    /// A TOML file with these options [default: none]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
     /// Serve clients and queries without holding partitions; every start joins as a new member
     #[arg(long, conflicts_with = "weight")]
     pub(crate) no_data: bool,
@@ -24,11 +81,16 @@ pub(crate) struct Start {
     pub(crate) settings: SettingArgs,
 }
 
-impl Start {
-    pub(super) fn listeners(&self) -> Listeners {
+impl StartArgs {
+    pub(crate) fn listeners(&self) -> Listeners {
         let given = [(Protocol::Postgres, &self.postgres), (Protocol::Redis, &self.redis)];
         given.into_iter().filter_map(|(protocol, address)| Some((protocol, address.clone()?))).collect()
     }
+}
+
+/// Parses a backend name. The error omits its code, because the usage message adds one.
+fn backend(text: &str) -> Result<crate::config::Backend, String> {
+    text.parse().map_err(|error: crate::error::Error| error.what)
 }
 
 const SECURITY: &str = "Security";
@@ -92,7 +154,7 @@ fn describe(setting: Setting) -> [&'static str; 4] {
 
 /// A flag for each [`Setting`].
 #[derive(Debug, Default)]
-pub(crate) struct SettingArgs(pub(super) Settings);
+pub(crate) struct SettingArgs(pub(crate) Settings);
 
 impl Args for SettingArgs {
     fn augment_args(command: Command) -> Command {

@@ -1,27 +1,7 @@
-//! Options for conditional writes, transactions and commands on whole maps.
+//! Options of `transact`, and of the commands on whole maps.
 
-use crate::cli::args::Connection;
+use super::Connection;
 use clap::Args;
-
-/// Conditions on the current entry. At most one may be given.
-#[derive(Clone, Debug, Default, Args)]
-pub struct Conditions {
-    /// Only if there is no entry
-    #[arg(long, group = "condition")]
-    pub if_absent: bool,
-    /// Only if there is an entry
-    #[arg(long, group = "condition")]
-    pub if_present: bool,
-    /// Only if the entry has this revision
-    #[arg(long, value_name = "N", group = "condition")]
-    pub if_revision: Option<u64>,
-    /// Only if the entry's value is this
-    #[arg(long, value_name = "VALUE", allow_hyphen_values = true, group = "condition")]
-    pub if_value: Option<String>,
-    /// Print the previous entry instead of the revision
-    #[arg(long)]
-    pub previous: bool,
-}
 
 /// `transact`.
 #[derive(Debug, Args)]
@@ -30,24 +10,23 @@ pub struct Conditions {
      the map's time to live.\n\nExample:\n  keystead transact carts --check '{7}:total=12' --put '{7}:total=30' \
      --delete '{7}:coupon'"
 )]
-pub struct TransactArgs {
+pub(crate) struct TransactArgs {
     /// The map
-    pub map: String,
+    pub(crate) map: String,
     /// A key and the revision that its entry must have, or KEY=absent to require no entry. Split at the last =
     #[arg(long, value_name = "KEY=REVISION", value_parser = check)]
-    pub check: Vec<(String, Option<u64>)>,
+    pub(crate) check: Vec<(String, Option<u64>)>,
     /// A key and the value that its entry must have. Split at the first =
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
-    pub check_value: Vec<(String, String)>,
+    pub(crate) check_value: Vec<(String, String)>,
     /// A key and its new value. Split at the first =, so only the value may contain one
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
-    pub put: Vec<(String, String)>,
+    pub(crate) put: Vec<(String, String)>,
     /// A key to delete
     #[arg(long, value_name = "KEY")]
-    pub delete: Vec<String>,
-    /// Connection and output options.
+    pub(crate) delete: Vec<String>,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
@@ -72,31 +51,23 @@ pub(crate) fn check(text: &str) -> Result<(String, Option<u64>), String> {
      the whole scan only with --snapshot. With --limit, one page is printed, followed by the token of the \
      next.\n\nExample:\n  keystead scan orders --prefix 2026- --limit 100"
 )]
-pub struct ScanArgs {
+pub(crate) struct ScanArgs {
     /// The map
-    pub map: String,
+    pub(crate) map: String,
     /// Only keys that start with this text
     #[arg(long, default_value = "", allow_hyphen_values = true)]
-    pub prefix: String,
+    pub(crate) prefix: String,
     /// Print one page of at most N entries [default: all pages]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub limit: Option<u32>,
+    pub(crate) limit: Option<u32>,
     /// Continue after the page that printed this token
     #[arg(long, value_name = "TOKEN", value_parser = token)]
-    pub token: Option<crate::types::Cursor>,
-    /// Connection and output options.
-    #[command(flatten)]
-    pub connection: Connection,
-}
-
-// `scan`, with the options that the released `ScanArgs` cannot gain.
-#[derive(Debug, Args)]
-pub(crate) struct FullScanArgs {
-    #[command(flatten)]
-    pub(crate) scan: ScanArgs,
+    pub(crate) token: Option<crate::types::Cursor>,
     /// Read all entries as they were at one moment
     #[arg(long, conflicts_with_all = ["limit", "token"])]
     pub(crate) snapshot: bool,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }
 
 /// Parses a page token from hex.
@@ -108,23 +79,21 @@ fn token(text: &str) -> Result<crate::types::Cursor, String> {
 /// `size`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead size orders")]
-pub struct SizeArgs {
+pub(crate) struct SizeArgs {
     /// The map
-    pub map: String,
-    /// Connection and output options.
+    pub(crate) map: String,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `clear`.
 #[derive(Debug, Args)]
 #[command(after_help = "Entries written concurrently may remain.\n\nExample:\n  keystead clear orders")]
-pub struct ClearArgs {
+pub(crate) struct ClearArgs {
     /// The map
-    pub map: String,
-    /// Connection and output options.
+    pub(crate) map: String,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `drop`.
@@ -133,19 +102,17 @@ pub struct ClearArgs {
     after_help = "The map disappears immediately; its entries are deleted in the background. A map created later under the same \
      name is a different map.\n\nExample:\n  keystead drop orders"
 )]
-pub struct DropArgs {
+pub(crate) struct DropArgs {
     /// The map
-    pub map: String,
-    /// Connection and output options.
+    pub(crate) map: String,
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// `maps`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  keystead maps --json")]
-pub struct MapsArgs {
-    /// Connection and output options.
+pub(crate) struct MapsArgs {
     #[command(flatten)]
-    pub connection: Connection,
+    pub(crate) connection: Connection,
 }

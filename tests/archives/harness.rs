@@ -15,6 +15,9 @@ use tempfile::TempDir;
 const PROGRAM: &str = env!("CARGO_BIN_EXE_keystead");
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often a test opens a data directory. The second start reads whatever the first one converted.
+pub(crate) const STARTS: usize = 2;
+
 /// An unpacked archive. It is the working directory of its peers and commands.
 pub(crate) struct Archive {
     peers: Vec<PeerProcess>,
@@ -56,6 +59,11 @@ impl Archive {
         names
     }
 
+    /// The names of the `.sql` files in a folder, without that ending.
+    pub(crate) fn scripts_in(&self, folder: &str) -> Vec<String> {
+        self.names_in(folder).iter().filter_map(|file| file.strip_suffix(".sql")).map(str::to_owned).collect()
+    }
+
     /// Kills the peers that run, and starts one on an archived data directory.
     pub(crate) async fn start(&mut self, data: &str) {
         self.start_peers(&[data], &[]).await;
@@ -81,6 +89,8 @@ impl Archive {
             }
             // The tests may run in a container.
             command.env("KEYSTEAD_MEMORY_LIMIT", "none");
+            // An archived secret names this variable.
+            command.env("KEYSTEAD_SECRET_SHOP", "from the environment");
             command.args(&self.options).args(options).current_dir(&self.dir);
             self.peers.push(PeerProcess::spawn(&mut command, &self.path("log")).unwrap());
         }
@@ -96,10 +106,15 @@ impl Archive {
         }
     }
 
+    /// The address of the first peer.
+    pub(crate) fn address(&self) -> &str {
+        &self.addresses[0]
+    }
+
     /// A command without credentials.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(PROGRAM);
-        command.args(arguments).args(["--endpoint", &self.addresses[0], "--timeout", "60"]);
+        command.args(arguments).args(["--endpoint", self.address(), "--timeout", "60"]);
         command.current_dir(&self.dir).stdin(Stdio::null());
         command
     }
@@ -123,13 +138,19 @@ impl Archive {
 
     /// Waits until a command prints the lines of an archived file, in any order.
     pub(crate) async fn until_it_prints(&self, arguments: &[&str], file: &str) {
+        self.until_it_prints_apart_from(arguments, file, &[]).await;
+    }
+
+    async fn until_it_prints_apart_from(&self, arguments: &[&str], file: &str, optional: &[String]) {
         let released = self.text(file);
-        assert!(!released.is_empty(), "{file} is empty in the archive");
+        let required_lines = |text: &str| -> Vec<String> {
+            sorted_lines(text).into_iter().map(str::to_owned).filter(|line| !optional.contains(line)).collect()
+        };
         let give_up = Instant::now() + TIMEOUT;
         loop {
             let output = self.output(arguments);
             let now = String::from_utf8_lossy(&output.stdout);
-            if sorted_lines(&now) == sorted_lines(&released) {
+            if output.status.success() && required_lines(&now) == required_lines(&released) {
                 return;
             }
             let error = String::from_utf8_lossy(&output.stderr);
@@ -152,6 +173,39 @@ impl Archive {
         }
     }
 
+    /// Runs each command in the file `writes` once, and compares what it prints with the file of its number in `answers`.
+    pub(crate) fn assert_writes(&self) {
+        for (number, write) in self.text("writes").lines().enumerate() {
+            let released = self.text(&format!("answers/{number}"));
+            assert_eq!(sorted_lines(&self.run(&arguments_of(write))), sorted_lines(&released), "{write}");
+        }
+    }
+
+    /// Runs a script whose job starts from `savepoints/JOB`.
+    pub(crate) fn run_from_savepoint(&self, job: &str, script: &str) {
+        let savepoint = self.path("savepoints").join(job);
+        self.run(&["sql", "-e", &format!("SET 'execution.state-recovery.path' = '{}'; {script}", savepoint.display())]);
+    }
+
+    /// Waits until each map, which a job fills from a savepoint, has the entries in the file of its name in `folder`.
+    pub(crate) async fn assert_maps(&self, folder: &str, maps: &[String]) {
+        for map in maps {
+            let optional = self.unchanged_entries(map);
+            self.until_it_prints_apart_from(&["scan", map], &format!("{folder}/{map}"), &optional).await;
+        }
+    }
+
+    /// The entries that the later input leaves as they were. Whether a job writes such an entry again depends on how its
+    /// commits divide that input.
+    fn unchanged_entries(&self, map: &str) -> Vec<String> {
+        let Some(number) = self.text("probes").lines().position(|probe| arguments_of(probe) == ["scan", map]) else {
+            return Vec::new();
+        };
+        let before = self.text(&format!("before/{number}"));
+        let after = self.text(&format!("after/{number}"));
+        after.lines().filter(|entry| before.lines().any(|earlier| earlier == *entry)).map(str::to_owned).collect()
+    }
+
     /// Sends the Redis commands in `NAME.commands`, and compares the replies with `NAME.replies`.
     pub(crate) fn assert_redis_replies(&self, name: &str) {
         let mut socket = TcpStream::connect(&self.redis).unwrap();
@@ -163,6 +217,21 @@ impl Archive {
         socket.read_to_string(&mut replies).unwrap();
         let (_login, replies) = replies.split_once("\r\n").unwrap();
         assert_eq!(replies, self.text(&format!("{name}.replies")));
+    }
+
+    /// `root` has a password, and `shop` may only read the map `notes`.
+    pub(crate) fn assert_users(&self) {
+        let refusal = |mut command: Command| String::from_utf8(command.output().unwrap().stderr).unwrap();
+        let get = ["get", "notes", "greeting"];
+        assert!(refusal(self.command(&get)).contains("KS6004"), "a caller without credentials");
+        let by_token = self.command(&get).args(["--token-file", "shop.token"]).output().unwrap();
+        let mut login = self.command(&get);
+        login.args(["--user", "root"]).env("KEYSTEAD_PASSWORD", "the password of root");
+        for output in [by_token, login.output().unwrap()] {
+            assert_eq!(String::from_utf8_lossy(&output.stdout), "naïve café\n", "{output:?}");
+        }
+        let write = self.command(&["put", "notes", "greeting", "hello", "--token-file", "shop.token"]);
+        assert!(refusal(write).contains("KS6004"), "a write with the grant to read");
     }
 
     /// Moves each file `later.*` into the folder that the jobs watch.

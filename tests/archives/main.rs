@@ -6,11 +6,23 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[cfg(feature = "sql")]
+mod crashes;
 mod grpc;
 mod harness;
-// The built-in pipelines in these archives read their input through `/proc`.
+// The built-in pipelines in the archives of `jobs` and `old_jobs` read their input through `/proc`.
 #[cfg(all(feature = "sql", target_os = "linux"))]
 mod jobs;
 mod maps;
+#[cfg(all(feature = "sql", target_os = "linux"))]
+mod old_jobs;
 #[cfg(feature = "sql")]
 mod old_plans;
+#[cfg(feature = "sql")]
+mod replies;
+#[cfg(feature = "sql")]
+mod tables;
+#[cfg(feature = "sql")]
+mod three_peers;
+#[cfg(feature = "sql")]
+mod workers;

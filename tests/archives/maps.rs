@@ -1,6 +1,6 @@
 //! The data directories of each backend open with every map, entry and revision. See `scripts/maps.sh`.
 
-use crate::harness::Archive;
+use crate::harness::{Archive, STARTS};
 use serde_json::Value;
 
 /// Newer versions may print more keys, but no other values for those that were released.
@@ -31,8 +31,7 @@ fn assert_whole(archive: &Archive) {
 
 async fn opens_whole(name: &str) {
     let mut archive = Archive::unpack(name);
-    // The second start reads whatever the first one converted.
-    for _ in 0..2 {
+    for _ in 0..STARTS {
         archive.start("data").await;
         assert_whole(&archive);
     }
@@ -41,23 +40,43 @@ async fn opens_whole(name: &str) {
 }
 
 #[tokio::test]
-async fn a_released_sled_directory_opens_whole() {
+async fn sled_directories_open_whole() {
     opens_whole("f7716fa-sled").await;
+    opens_whole("83121e9-sled").await;
 }
 
-/// Only under a memory limit do the rows of a small partition go into the database itself.
+/// Only under a memory limit is sled itself opened.
 #[tokio::test]
-async fn a_released_sled_directory_with_a_memory_limit_opens_whole() {
+async fn sled_directories_with_a_memory_limit_open_whole() {
     opens_whole("f7716fa-sled-limited").await;
+    opens_whole("83121e9-sled-limited").await;
 }
 
 #[tokio::test]
-async fn a_released_memory_directory_opens_whole() {
+async fn memory_directories_open_whole() {
     opens_whole("f7716fa-memory").await;
+    opens_whole("83121e9-memory").await;
 }
 
 #[cfg(feature = "fjall")]
 #[tokio::test]
-async fn a_released_fjall_directory_opens_whole() {
+async fn fjall_directories_open_whole() {
     opens_whole("f7716fa-fjall").await;
+    opens_whole("83121e9-fjall").await;
+}
+
+#[tokio::test]
+async fn a_partition_on_disk_opens_whole() {
+    opens_whole("83121e9-on-disk").await;
+}
+
+#[tokio::test]
+async fn a_partition_on_disk_returns_to_memory_without_a_limit() {
+    let mut archive = Archive::unpack("83121e9-on-disk");
+    assert!(archive.names_in("data/trees").iter().any(|file| file.ends_with(".manifest")));
+    archive.options.clear();
+    for _ in 0..STARTS {
+        archive.start("data").await;
+        assert_whole(&archive);
+    }
 }

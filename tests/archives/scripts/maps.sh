@@ -3,10 +3,12 @@
 #
 #   tests/archives/scripts/maps.sh PROGRAM ARCHIVE [OPTION OF start]...
 #   tests/archives/scripts/maps.sh old/keystead tests/archives/data/f7716fa-fjall.tar.gz --backend fjall --memory-limit 16MiB
+#
+# With LONG_KEYS=N it also writes N keys of 4 KB, which move their partition to disk under a memory limit.
 set -euo pipefail
 program=$1 archive=$2 options=("${@:3}")
 work=$(mktemp -d)
-export KEYSTEAD_ENDPOINT=127.0.0.1:$((20000 + RANDOM % 10000))
+export KEYSTEAD_ENDPOINT=127.0.0.1:${PORT:-22000}
 trap 'kill -9 $(jobs -p) 2>/dev/null || true; wait 2>/dev/null; rm -rf "$work"' EXIT
 
 start() {
@@ -45,6 +47,12 @@ write_round first
 # More than the 16 MiB of log after which a partition is checkpointed. The archive compresses it away.
 padding=$(head -c 100000 /dev/zero | tr '\0' x)
 for number in {1..200}; do run put large "{a}$((number % 30))" "$number$padding"; done
+long_key() { echo "{a}$1${padding:0:4000}"; }
+for ((number = 0; number < ${LONG_KEYS:-0}; number += 20)); do
+  puts=()
+  for offset in {0..19}; do puts+=(--put "$(long_key $((number + offset)))=$offset"); done
+  run transact long "${puts[@]}"
+done
 sleep 3
 kill "$peer"
 wait "$peer"
@@ -52,13 +60,22 @@ wait "$peer"
 start
 write_round second
 run delete text '{a}first'
+if [[ -n ${LONG_KEYS-} ]]; then
+  # A second run of the partition on disk hides rows of the first.
+  run transact long --put "$(long_key 1)=new" --delete "$(long_key 2)"
+  run delete counters '{a}first'
+  kill "$peer"
+  wait "$peer"
+  start
+  run transact long --put "$(long_key 3)=newer" --delete "$(long_key 4)"
+fi
 run put text '{a}expired' gone --ttl 1s
 run put text '{a}lasting' stays --ttl 876000h
 sleep 3
 
 mkdir "$work/scans"
 "$program" maps --json >"$work/maps.json"
-for map in text documents packed settings sessions counters numbered large; do
+for map in text documents packed settings sessions counters numbered large ${LONG_KEYS:+long}; do
   "$program" scan "$map" --json >"$work/scans/$map"
 done
 printf '%s\n' "${options[*]}" >"$work/options"

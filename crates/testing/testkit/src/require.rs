@@ -30,6 +30,7 @@ const PREREQUISITES: &[(&str, &str)] = &[
     ("s3", "see `.ci/servers start s3`"),
     ("shared", "the data sets and reference results belong in ../shared"),
     ("sysbench", "install sysbench"),
+    ("workers", "pip install './clients/python[functions]'; KEYSTEAD_TEST_WORKER_PYTHON names the Python"),
 ];
 
 /// Returns `is_present`. If it is false, reports the test as skipped, and the caller must return.

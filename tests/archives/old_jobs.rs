@@ -1,0 +1,76 @@
+//! The jobs, Redis keys and users of 889cc2e, in a data directory, a backup and savepoints. See `scripts/889cc2e.sh`.
+
+use crate::harness::{Archive, STARTS};
+
+async fn assert_jobs_continue(archive: &Archive) {
+    archive.add_later_input();
+    archive.assert_probes("after").await;
+    // Three orders before the archive was written, and one after: 10.50 + 8.50 + 29.00 + 5.25.
+    assert!(archive.run(&["get", "totals", "ann"]).contains("53.25"));
+}
+
+async fn assert_restored_jobs_continue(archive: &Archive, jobs: &[String]) {
+    archive.add_later_input();
+    archive.assert_maps("from-savepoints", jobs).await;
+}
+
+#[tokio::test]
+async fn a_data_directory_opens_whole_and_its_jobs_continue() {
+    let mut archive = Archive::unpack("889cc2e");
+    for _ in 0..STARTS {
+        archive.start("data").await;
+        archive.assert_probes("before").await;
+        archive.assert_redis_replies("redis");
+        archive.assert_users();
+    }
+    assert_jobs_continue(&archive).await;
+}
+
+#[tokio::test]
+async fn a_backup_is_restored_whole_and_its_jobs_continue() {
+    let mut archive = Archive::unpack("889cc2e");
+    archive.start_empty(3).await;
+    archive.run(&["restore", "backup"]);
+    archive.assert_probes("before").await;
+    archive.assert_redis_replies("redis");
+    assert_jobs_continue(&archive).await;
+}
+
+#[tokio::test]
+async fn jobs_continue_from_savepoints_with_their_saved_plans() {
+    let mut archive = Archive::unpack("889cc2e");
+    archive.start_empty(3).await;
+    let jobs = archive.names_in("savepoints");
+    for job in &jobs {
+        archive.run(&["pipeline", "run", "--from-savepoint", &format!("savepoints/{job}"), "--detach"]);
+    }
+    assert_restored_jobs_continue(&archive, &jobs).await;
+}
+
+#[tokio::test]
+async fn unchanged_statements_continue_from_savepoints() {
+    let mut archive = Archive::unpack("889cc2e");
+    archive.start_empty(4).await;
+    archive.run(&["sql", "-f", "tables.sql"]);
+    let jobs = archive.scripts_in("jobs");
+    for job in &jobs {
+        archive.run_from_savepoint(job, &archive.text(&format!("jobs/{job}.sql")));
+    }
+    assert_restored_jobs_continue(&archive, &jobs).await;
+}
+
+#[tokio::test]
+async fn a_changed_statement_finds_its_state_in_a_savepoint() {
+    let mut archive = Archive::unpack("889cc2e");
+    archive.start_empty(3).await;
+    archive.run(&["sql", "-f", "tables.sql"]);
+    let script = "
+        CREATE TABLE items (item STRING PRIMARY KEY NOT ENFORCED, n BIGINT) WITH ('connector' = 'keystead');
+        EXECUTE STATEMENT SET BEGIN
+          INSERT INTO items SELECT item, COUNT(*) FROM orders GROUP BY item;
+          INSERT INTO totals (bought, least, items, spent, customer)
+            SELECT LISTAGG(item), MIN(amount), COUNT(DISTINCT item), SUM(amount), customer FROM orders GROUP BY customer;
+        END";
+    archive.run_from_savepoint("totals", script);
+    assert_restored_jobs_continue(&archive, &["totals".to_owned()]).await;
+}

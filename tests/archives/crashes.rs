@@ -1,6 +1,6 @@
 //! A peer that crashed amid a write, a transaction or a split recovers as its release did. See `scripts/crashes.sh`.
 
-use crate::harness::{Archive, STARTS, arguments_of};
+use crate::harness::{Archive, STARTS};
 
 async fn recovers(case: &str) {
     let mut archive = Archive::unpack("83121e9-crashes");
@@ -9,9 +9,7 @@ async fn recovers(case: &str) {
         archive.assert_probes(&format!("cases/{case}/before")).await;
     }
     // A lock that had stayed would make these fail.
-    for write in archive.text("writes").lines() {
-        archive.run(&arguments_of(write));
-    }
+    archive.run_writes();
     archive.assert_probes(&format!("cases/{case}/after")).await;
 }
 

@@ -173,11 +173,16 @@ impl Archive {
         }
     }
 
-    /// Runs each command in the file `writes` once, and compares what it prints with the file of its number in `answers`.
+    /// Runs each command in the file `writes`, and returns what they printed.
+    pub(crate) fn run_writes(&self) -> Vec<String> {
+        self.text("writes").lines().map(|write| self.run(&arguments_of(write))).collect()
+    }
+
+    /// Runs the writes, and compares what each prints with the file of its number in `answers`.
     pub(crate) fn assert_writes(&self) {
-        for (number, write) in self.text("writes").lines().enumerate() {
+        for (number, answer) in self.run_writes().iter().enumerate() {
             let released = self.text(&format!("answers/{number}"));
-            assert_eq!(sorted_lines(&self.run(&arguments_of(write))), sorted_lines(&released), "{write}");
+            assert_eq!(sorted_lines(answer), sorted_lines(&released), "write {number}");
         }
     }
 

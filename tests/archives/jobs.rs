@@ -8,7 +8,7 @@ const FAILED_JOB: &str = "halted";
 
 async fn assert_jobs_continue(archive: &Archive) {
     archive.add_later_input();
-    archive.assert_writes();
+    archive.run_writes();
     archive.assert_probes("after").await;
     archive.assert_probes("written").await;
     // No subscriber has acknowledged the output from before the archive was written.

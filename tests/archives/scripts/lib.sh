@@ -5,7 +5,7 @@
 #   probes                          commands that print the contents, one per line, with tabs between arguments
 #   before/N, after/N               what probe N printed, before and after the later input
 #   later.*                         files that the jobs have not seen; they watch in/
-#   writes, answers/N               commands that are later input too, and what they printed
+#   writes, answers/N               commands that are later input too, and in some archives what they printed
 #   refusals                        commands that must fail, each behind a part of its error
 #   NAME.commands, NAME.replies     Redis commands and their replies
 #   tables.sql, jobs/JOB.sql        the statements of the SQL jobs

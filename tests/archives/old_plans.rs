@@ -1,32 +1,137 @@
-//! Savepoints of 889cc2e whose statements are now planned differently. `scripts/889cc2e-*.sh` describe the archives.
+//! Plans of 0.1.1 that are wrong. `scripts/889cc2e-*.sh` and `scripts/old-plans.sh` describe the archives.
 
+use crate::common::TIMEOUT;
 use crate::harness::Archive;
+use keystead_base::clock::{self, Instant};
 use std::fs;
+use std::time::Duration;
 
-#[tokio::test]
-async fn a_statement_that_is_now_planned_differently_keeps_its_saved_plan() {
-    let mut archive = Archive::unpack("889cc2e-subquery");
+/// The statement of which the plan of the job `sums` is the right one.
+const SUM_OF_ALL_KEYS: &str = "INSERT INTO sums SELECT v, SUM(v) OVER (ORDER BY pt) FROM t";
+
+/// An archive with one savepoint, and a new grid with its tables.
+async fn with_tables(name: &str) -> Archive {
+    let mut archive = Archive::unpack(name);
     archive.start_empty(3).await;
     archive.run(&["sql", "-f", "tables.sql"]);
-    let restore = |insert: &str| {
-        let path = archive.path("savepoint");
-        archive.output(&["sql", "-e", &format!("SET 'execution.state-recovery.path' = '{}'; {insert}", path.display())])
-    };
-    let changed = restore(&archive.text("job.sql").replace("> 0", "> 1"));
-    assert!(String::from_utf8_lossy(&changed.stderr).contains("the savepoint has the state of"), "{changed:?}");
-    let same = restore(&archive.text("job.sql"));
-    assert!(same.status.success() && String::from_utf8_lossy(&same.stderr).contains("plan of 0.1.1"), "{same:?}");
-    // The parents of the other two new nodes are only in the saved state.
+    archive
+}
+
+fn from_savepoint(path: &str, statement: &str) -> String {
+    format!("SET 'execution.state-recovery.path' = '{}'; {statement}", path.trim())
+}
+
+fn from_archived_savepoint(archive: &Archive, statement: &str) -> String {
+    from_savepoint(&archive.path("savepoint").display().to_string(), statement)
+}
+
+fn assert_refused(archive: &Archive, arguments: &[&str], reasons: &[&str]) {
+    let output = archive.output(arguments);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && reasons.iter().all(|reason| error.contains(reason)), "{arguments:?}: {error}");
+}
+
+async fn until_it_selects(archive: &Archive, query: &str, csv: &str) {
+    fs::write(archive.path("expected"), csv).unwrap();
+    archive.until_it_prints(&["sql", "--format", "csv", "-e", query], "expected").await;
+}
+
+async fn until_the_wrong_jobs_have_failed(archive: &Archive) {
+    let give_up = Instant::now() + TIMEOUT;
+    for (job, reason) in [
+        ("sums", "may be wrong: a window function has no PARTITION BY"),
+        ("orphans", "another one today: it has a kind of join that subqueries"),
+        ("view-totals", "another one today: floats beside decimals"),
+    ] {
+        loop {
+            let jobs = archive.run(&["sql", "--format", "csv", "-e", "SHOW JOBS"]);
+            let is_stopped =
+                |line: &str| line.contains(job) && line.to_lowercase().contains("failed") && line.contains(reason);
+            if jobs.lines().any(is_stopped) {
+                break;
+            }
+            assert!(Instant::now() < give_up, "{job} has not failed with {reason:?}:\n{jobs}{}", archive.text("log"));
+            clock::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_savepoint_with_a_wrong_plan_is_refused_with_the_reason() {
+    for (name, statement, reason) in [
+        ("889cc2e-window", "job.sql", "named windows"),
+        ("889cc2e-subquery", "job.sql", "subqueries"),
+        ("889cc2e-view", "view.sql", "floats beside decimals"),
+    ] {
+        let archive = with_tables(name).await;
+        assert_refused(&archive, &["pipeline", "run", "--from-savepoint", "savepoint", "--detach"], &["0.1.1", reason]);
+        let script = from_archived_savepoint(&archive, &archive.text(statement));
+        assert_refused(&archive, &["sql", "-e", &script], &["the savepoint has the state of", "0.1.1", reason]);
+        assert_eq!(archive.run(&["sql", "--format", "csv", "-e", "SHOW JOBS"]).lines().skip(1).count(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_statement_that_gives_up_the_wrong_state_computes_what_it_says() {
+    let archive = with_tables("889cc2e-window").await;
+    let script = from_archived_savepoint(&archive, &archive.text("job.sql"));
+    archive.run(&["sql", "-e", &format!("SET 'execution.state-recovery.ignore-unclaimed-state' = 'true'; {script}")]);
+    fs::write(archive.path("later.csv"), "a,100\nb,1000\n").unwrap();
     archive.add_later_input();
-    fs::write(archive.path("expected"), "\"id\",\"parent\"\n8,20\n").unwrap();
-    archive.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM orphans"], "expected").await;
+    until_it_selects(&archive, "SELECT * FROM sums", "\"v\",\"total\"\n100,100\n1000,1000\n").await;
+}
+
+#[tokio::test]
+async fn wrong_jobs_in_a_data_directory_stop_and_one_that_is_confirmed_continues_in_place() {
+    let mut archive = Archive::unpack("83121e9-old-plans");
+    archive.add_later_input();
+    // The second start reads what the first one has recorded.
+    for _ in 0..2 {
+        archive.start("data").await;
+        until_the_wrong_jobs_have_failed(&archive).await;
+    }
+    until_it_selects(&archive, "SELECT COUNT(*) AS n FROM sums", "\"n\"\n0\n").await;
+
+    let as_the_job = |statement: &str| format!("SET 'pipeline.name' = 'sums'; {statement}");
+    assert_refused(&archive, &["sql", "-e", &as_the_job(&archive.text("job.sql"))], &["exists"]);
+    archive.run(&["sql", "-e", &as_the_job(SUM_OF_ALL_KEYS)]);
+    // Only the state has the first two values, 1 and 10.
+    until_it_selects(&archive, "SELECT * FROM sums", "\"v\",\"total\"\n100,111\n").await;
+}
+
+#[tokio::test]
+async fn wrong_jobs_in_a_backup_stop_and_keep_their_state_for_a_savepoint() {
+    let mut archive = Archive::unpack("83121e9-old-plans");
+    archive.add_later_input();
+    archive.start_empty(3).await;
+    archive.run(&["restore", "backup"]);
+    until_the_wrong_jobs_have_failed(&archive).await;
+
+    let saved = archive.run(&["pipeline", "stop", "sums", "--savepoint", &archive.path("saved").display().to_string()]);
+    assert_refused(&archive, &["sql", "-e", &from_savepoint(&saved, &archive.text("job.sql"))], &["named windows"]);
+    archive.run(&["sql", "-e", &from_savepoint(&saved, SUM_OF_ALL_KEYS)]);
+    until_it_selects(&archive, "SELECT * FROM sums", "\"v\",\"total\"\n100,111\n").await;
+}
+
+#[tokio::test]
+async fn a_sound_view_is_planned_again_and_continues() {
+    let mut archive = Archive::unpack("889cc2e");
+    archive.start("data").await;
+    let give_up = Instant::now() + TIMEOUT;
+    loop {
+        let shown = archive.run(&["pipeline", "show", "view-revenue"]);
+        if shown.contains("\"corrected\"") {
+            assert!(shown.contains("running"), "{shown}");
+            return;
+        }
+        assert!(Instant::now() < give_up, "the view has not been confirmed:\n{shown}{}", archive.text("log"));
+        clock::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 #[tokio::test]
 async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
-    let mut archive = Archive::unpack("889cc2e-subquery");
-    archive.start_empty(2).await;
-    archive.run(&["sql", "-f", "tables.sql"]);
+    let archive = with_tables("889cc2e-subquery").await;
     let insert = |offset: &str| {
         format!(
             "INSERT INTO orphans SELECT * FROM nodes n WHERE EXISTS (SELECT 1 FROM nodes WHERE id = n.parent {offset})"
@@ -34,36 +139,8 @@ async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
     };
     archive.run(&["sql", "-e", &format!("SET 'pipeline.name' = 'j'; {}", insert(""))]);
     // The refusal names the join's state only if the job has some.
-    fs::write(archive.path("expected"), "\"id\",\"parent\"\n1,2\n").unwrap();
-    archive.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM orphans"], "expected").await;
+    until_it_selects(&archive, "SELECT * FROM orphans", "\"id\",\"parent\"\n1,2\n").await;
     let saved = archive.run(&["pipeline", "stop", "j", "--savepoint", &archive.path("saved").display().to_string()]);
-    let script = format!("SET 'execution.state-recovery.path' = '{}'; {}", saved.trim(), insert("LIMIT 1 OFFSET 1"));
-    let output = archive.output(&["sql", "-e", &script]);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("the savepoint has the state of"), "{output:?}");
-}
-
-#[tokio::test]
-async fn a_job_whose_named_window_was_ignored_keeps_its_state_with_a_warning() {
-    let mut archive = Archive::unpack("889cc2e-window");
-    archive.start_empty(3).await;
-    archive.run(&["sql", "-f", "tables.sql"]);
-    let (path, insert) = (archive.path("savepoint"), archive.text("job.sql"));
-    let script = format!("SET 'execution.state-recovery.path' = '{}'; {insert}", path.display());
-    let output = archive.output(&["sql", "-e", &script]);
-    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("named windows"), "{output:?}");
-    archive.add_later_input();
-    fs::write(archive.path("expected"), "\"v\",\"total\"\n100,111\n").unwrap();
-    archive.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM sums"], "expected").await;
-}
-
-#[tokio::test]
-async fn a_view_that_keeps_its_saved_plan_keeps_that_plans_types() {
-    let mut archive = Archive::unpack("889cc2e-view");
-    archive.start_empty(3).await;
-    archive.run(&["sql", "-f", "tables.sql"]);
-    let path = format!("SET 'execution.state-recovery.path' = '{}';", archive.path("savepoint").display());
-    archive.run(&["sql", "-e", &(path + &archive.text("view.sql"))]);
-    archive.add_later_input();
-    fs::write(archive.path("expected"), "\"id\",\"total\"\n1,4.500000000000000\n").unwrap();
-    archive.until_it_prints(&["sql", "--format", "csv", "-e", "SELECT * FROM totals"], "expected").await;
+    let script = from_savepoint(&saved, &insert("LIMIT 1 OFFSET 1"));
+    assert_refused(&archive, &["sql", "-e", &script], &["the savepoint has the state of"]);
 }

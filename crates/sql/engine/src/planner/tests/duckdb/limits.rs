@@ -44,7 +44,6 @@ fn deep_subqueries_are_planned() {
     assert!(engines.batch(&refused).unwrap_err().cause.contains("can only be used in"));
 }
 
-/// A savepoint of 0.1.1 has these operators.
 #[test]
 fn each_level_of_not_in_has_two_joins_and_an_aggregate() {
     let mut script = Script::default();

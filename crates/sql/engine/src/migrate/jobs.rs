@@ -9,6 +9,7 @@ use crate::planner::Settings;
 use crate::session::fingerprint::Job;
 use crate::session::job::{self, STATEMENT};
 use crate::session::views::view_of_job;
+use crate::syntax::Statement;
 use keystead_sql_streaming::evolution::{RECOVERY_PATH, is_equivalent};
 use keystead_stream::{Error, ErrorKind};
 use serde_json::Value as Json;
@@ -75,6 +76,23 @@ impl Legacy {
             return true;
         }
         is_equivalent(saved, fresh)
+    }
+
+    /// Pairs the inserts of `saved` with those of `fresh`, a changed job's plan, that have the same text and tables.
+    pub(crate) fn unchanged_inserts(
+        &self,
+        saved: &Plan,
+        job: &Job<'_>,
+        settings: &Settings,
+        fresh: &Plan,
+        plan_alone: &dyn Fn(&Statement) -> Option<Plan>,
+    ) -> Vec<(usize, usize)> {
+        match self {
+            Legacy::Corrected { statement: Some(text) } => {
+                unchanged::inserts(saved, text, job, settings, fresh, plan_alone)
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Why the plan must not run.

@@ -3,9 +3,11 @@
 use super::jobs::{Legacy, awaits_review, with_verdict};
 use crate::functions::Functions;
 use crate::plan::Plan;
+use crate::planner;
 use crate::session::fingerprint::Job;
 use crate::session::job::{self, SavedPlan};
 use crate::session::tests::{Script, plan};
+use crate::syntax::Statement;
 use serde_json::{Value as Json, json};
 
 const TABLES: &str = "
@@ -123,4 +125,22 @@ fn a_plan_over_a_view_is_kept_only_if_it_computes_the_same() {
     let planned = insert("SELECT SUM(v) AS x FROM t WHERE (k = 1 OR k = 2) AND v > 5 GROUP BY k");
     assert!(keeps_plan(&planned, &now, true));
     assert!(!keeps_plan(&planned, &now.replace("v > 5", "v > 6"), true));
+}
+
+#[test]
+fn an_insert_with_its_saved_text_is_unchanged_beside_a_new_one() {
+    let kept = "INSERT INTO o SELECT CAST(SUM(v) AS STRING) FROM t WHERE v > 1 GROUP BY k";
+    let saved = plan(&format!("{TABLES} {}", kept.replace("v > 1", "v >= 2")), None);
+    let legacy = Legacy::Corrected { statement: job::text_of(&Script::parse(&format!("{TABLES} {kept}")).statement) };
+    for (second, is_unchanged) in [(kept.to_owned(), true), (kept.replace("v > 1", "v > 2"), false)] {
+        let added = "INSERT INTO o SELECT CAST(f AS STRING) FROM t";
+        let script = format!("{TABLES} EXECUTE STATEMENT SET BEGIN {added}; {second}; END");
+        let Script { statement, catalog, settings } = Script::parse(&script);
+        let functions = Functions::default();
+        let job = Job::new(&statement, &[], &catalog, &functions).unwrap();
+        let plan_alone = |insert: &Statement| planner::plan(insert, &catalog, &settings, &functions, &[]).ok();
+        let fresh = plan(&script, Some(&saved));
+        let expected = Vec::from_iter(is_unchanged.then_some((saved.nodes.len() - 1, fresh.nodes.len() - 1)));
+        assert_eq!(legacy.unchanged_inserts(&saved, &job, &settings, &fresh, &plan_alone), expected, "{second}");
+    }
 }

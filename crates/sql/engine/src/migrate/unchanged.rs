@@ -27,6 +27,42 @@ pub(super) fn has_same_inputs(saved: &Plan, text: &str, job: &Job<'_>, settings:
         && job.entries.iter().all(|(name, entry)| has_definition(saved, fresh, name, entry))
 }
 
+/// Pairs the inserts of `saved` and `fresh` for which the planner got the same input. `plan_alone` plans one insert.
+pub(super) fn inserts(
+    saved: &Plan,
+    text: &str,
+    job: &Job<'_>,
+    settings: &Settings,
+    fresh: &Plan,
+    plan_alone: &dyn Fn(&Statement) -> Option<Plan>,
+) -> Vec<(usize, usize)> {
+    let Statement::Insert(inserts) = job.statement else { return Vec::new() };
+    // A plan has its inserts in the order of its statement.
+    let texts = Vec::from_iter(text.split(";\n"));
+    let saved_inserts = insert_nodes(saved);
+    if texts.len() != saved_inserts.len() || text.chars().count() > MAX_STATEMENT_CHARACTERS {
+        return Vec::new();
+    }
+    let mut pairs = Vec::new();
+    for (insert, new) in inserts.iter().zip(insert_nodes(fresh)) {
+        let statement = Statement::Insert(vec![insert.clone()]);
+        let is_alike =
+            |(text, old): &(&&str, &usize)| has_text(&statement, text) && saved.nodes[**old].op == fresh.nodes[new].op;
+        if let Some((text, old)) = texts.iter().zip(&saved_inserts).find(is_alike)
+            && let Ok(part) = job.part(&statement)
+            && let Some(alone) = plan_alone(&statement)
+            && has_same_inputs(saved, text, &part, settings, &alone)
+        {
+            pairs.push((*old, new));
+        }
+    }
+    pairs
+}
+
+fn insert_nodes(plan: &Plan) -> Vec<usize> {
+    (0..plan.nodes.len()).filter(|at| matches!(plan.nodes[*at].op, Op::Insert(_))).collect()
+}
+
 /// The text was cut at a limit, and lacks the values of a `PARTITION` clause.
 fn has_text(statement: &Statement, text: &str) -> bool {
     let has_partition = match statement {

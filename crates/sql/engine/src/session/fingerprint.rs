@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::Xxh3;
 pub(crate) struct Job<'a> {
     pub(crate) statement: &'a Statement,
     pub(crate) parameters: &'a [Parameter],
+    catalog: &'a Catalog,
     /// The tables and views that it writes or reads, also through views, by name.
     pub(crate) entries: BTreeMap<String, &'a Entry>,
     /// The declarations of the users' functions whose names occur in it or in those entries.
@@ -35,7 +36,14 @@ impl<'a> Job<'a> {
         let entries = on_large_stack(|| entries_used(statement, catalog))?;
         let mut texts = Vec::from_iter(statement.queries().into_iter().map(|query| query.text.clone()));
         texts.extend(entries.iter().map(|(name, entry)| entry.to_sql(name)));
-        Ok(Job { statement, parameters, entries, functions: declarations(&texts, functions) })
+        Ok(Job { statement, parameters, catalog, entries, functions: declarations(&texts, functions) })
+    }
+
+    /// The job that has only a part of this one's statement. It counts as using all of this one's functions.
+    pub(crate) fn part<'b>(&'b self, statement: &'b Statement) -> Result<Job<'b>> {
+        let entries = on_large_stack(|| entries_used(statement, self.catalog))?;
+        let functions = self.functions.clone();
+        Ok(Job { statement, parameters: self.parameters, catalog: self.catalog, entries, functions })
     }
 
     pub(super) fn fingerprint(&self, settings: &Settings) -> String {

@@ -57,7 +57,11 @@ impl Session {
                 };
                 match (earlier.plans().find(is_unchanged), earlier.savepoint) {
                     (Some(unchanged), _) => settings.apply_to(&unchanged.plan),
-                    (None, Some(savepoint)) => self.fit_to(savepoint, plan),
+                    (None, Some(savepoint)) => self.fit_to(savepoint, plan, |saved, fresh| {
+                        let Some(legacy) = &saved.legacy else { return Vec::new() };
+                        let plan_alone = |insert: &Statement| self.plan_anew(earlier, insert, objects, parameters).ok();
+                        legacy.unchanged_inserts(&saved.plan, &job, &settings, fresh, &plan_alone)
+                    }),
                     (None, None) => plan,
                 }
             }

@@ -36,7 +36,13 @@ impl Session {
     }
 
     /// A changed job's plan, with the saved nodes of its unchanged inserts if the state fits only those.
-    pub(super) fn fit_to(&self, savepoint: &Savepoint, plan: Plan) -> Plan {
+    /// `unchanged_inserts` pairs those of the saved and the new plan that are known to be unchanged.
+    pub(super) fn fit_to(
+        &self,
+        savepoint: &Savepoint,
+        plan: Plan,
+        unchanged_inserts: impl FnOnce(&SavedPlan, &Plan) -> Vec<(usize, usize)>,
+    ) -> Plan {
         let fits = |plan: &Plan, may_drop| {
             self.compare(savepoint, plan).is_ok_and(|mut report| {
                 report.needs_drain = false;
@@ -45,7 +51,7 @@ impl Session {
         };
         match &savepoint.job {
             Some((_, saved)) if !fits(&plan, false) => {
-                let grafted = evolution::graft(&saved.plan, &plan);
+                let grafted = evolution::graft(&saved.plan, &plan, unchanged_inserts(saved, &plan));
                 grafted.filter(|grafted| fits(grafted, savepoint.may_drop)).unwrap_or(plan)
             }
             _ => plan,

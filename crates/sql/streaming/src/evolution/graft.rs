@@ -9,8 +9,16 @@ use crate::plan::{Node, Op, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `fresh` with the saved nodes of each insert that computes the same in both plans. `None` if there is no such insert.
-pub fn graft(saved: &Plan, fresh: &Plan) -> Option<Plan> {
-    let (kept, replaced): (BTreeSet<usize>, BTreeSet<usize>) = equivalent_inserts(saved, fresh).into_iter().unzip();
+/// `known` has pairs of a saved and a fresh insert for which that need not be proved.
+pub fn graft(saved: &Plan, fresh: &Plan, known: Vec<(usize, usize)>) -> Option<Plan> {
+    let mut kept = BTreeSet::new();
+    let mut replaced = BTreeSet::new();
+    for (old, new) in known.into_iter().chain(equivalent_inserts(saved, fresh)) {
+        if !kept.contains(&old) && !replaced.contains(&new) {
+            kept.insert(old);
+            replaced.insert(new);
+        }
+    }
     if kept.is_empty() {
         return None;
     }

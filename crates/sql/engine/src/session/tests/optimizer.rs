@@ -96,7 +96,7 @@ fn an_insert_whose_filter_has_moved_keeps_its_saved_nodes_beside_a_new_one() {
     let fresh = plan(&inserts(&["n k kv: SELECT k, COUNT(*) FROM e GROUP BY k", &moved]), None);
     assert!(start(saved.clone()).read(CUT).continue_with(fresh.clone(), Options::default(), false).is_err());
 
-    let grafted = graft(&saved, &fresh).unwrap();
+    let grafted = graft(&saved, &fresh, Vec::new()).unwrap();
     assert_eq!(grafted.nodes.iter().filter(|node| is_scan(&node.op)).count(), 1);
     let mut job = start(saved.clone()).read(CUT).continue_with(grafted, Options::default(), false).unwrap();
     assert_eq!(job.finish("o"), start(saved).finish("o"));

@@ -65,7 +65,7 @@ impl Legacy {
 
     /// A job's arguments once its launch has been repeated with the same plan, if that tells something new.
     pub(crate) fn confirm(&self, arguments: &Json) -> Option<Json> {
-        (*self == Legacy::Unchecked).then(|| with_verdict(arguments, true))
+        self.lacks_corrections().then(|| with_verdict(arguments, true))
     }
 
     /// Whether `saved` is a right plan of a job, of which `fresh` is today's plan.

@@ -2,9 +2,9 @@
 
 use super::GridBuilder;
 use crate::stream::{Error, ErrorKind, Result};
+use keystead_connectors::secrets::{Secret, Secrets};
 use keystead_meta::secrets::Origin;
 use keystead_node::Node;
-use keystead_secrets::{Secret, Secrets};
 use std::sync::{Arc, OnceLock, Weak};
 
 impl GridBuilder {

@@ -4,7 +4,7 @@
 
 use crate::common::process::{Peer, keystead, peers};
 use keystead::connectors::schemas::{AvroCodec, SchemaRegistry};
-use keystead_connectors::kafka::{Kafka, KafkaRecord, KafkaWriter};
+use keystead_kafka::{Kafka, KafkaRecord, KafkaWriter};
 use keystead_stream::BatchId;
 use keystead_testkit::require_server;
 use std::process::{Command, Output};

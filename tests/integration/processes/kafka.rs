@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods)]
 
 use crate::common::process::{Peer, keystead, peers};
-use keystead_connectors::kafka::{FromKafka, Kafka, KafkaOffset, KafkaRecord, KafkaTopics, KafkaWriter};
+use keystead_kafka::{FromKafka, Kafka, KafkaOffset, KafkaRecord, KafkaTopics, KafkaWriter};
 use keystead_stream::{BatchId, ErrorKind, Next, Source, Timestamp};
 use keystead_testkit::require_server;
 use std::process::{Command, Output};
@@ -222,7 +222,7 @@ fn produce_avro(kafka: &Kafka, topic: &str, url: &str, number: u64) -> Vec<Strin
     };
     let codec = AvroCodec::new(&format!(r#"{{"type": "record", "name": "Order", "fields": [{fields}]}}"#)).unwrap();
     let codec = codec.confluent(SchemaRegistry::new(url).unwrap(), format!("{topic}-value"));
-    let sink = keystead_connectors::kafka::ToKafka::new(KafkaWriter::new(kafka.clone(), topic), move |&id: &i32| {
+    let sink = keystead_kafka::ToKafka::new(KafkaWriter::new(kafka.clone(), topic), move |&id: &i32| {
         let value = if is_new {
             codec.encode(&Order { note: Some("new".into()), id: id.into() })
         } else {

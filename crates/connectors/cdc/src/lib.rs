@@ -1,16 +1,15 @@
 //! Change data capture: the rows of a database's tables, and then every change to them, exactly once.
 //!
-//! [`PostgresCdc`] says where and how to capture, and [`FromCdc`] is the source for a pipeline.
+//! [`FromCdc`] is the source for a pipeline. The crate of each database has the type that says where and how to capture.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
 
-#[doc(hidden)]
-pub mod change;
-mod postgres;
-#[doc(hidden)]
+#[cfg(feature = "sql")]
+#[allow(missing_docs, reason = "it serves only other crates of Keystead")]
+pub mod sql;
+#[allow(missing_docs, reason = "it serves only other crates of Keystead")]
 pub mod text;
 mod typed;
 
-pub use postgres::PostgresCdc;
 pub use typed::{Change, FromCdc};

@@ -1,6 +1,6 @@
 //! Reads arrays in PostgreSQL's notation, and turns rows into the JSON that `row_to_json` gives.
 
-use crate::change::{Cell, Column, Notation};
+use keystead_connectors::change::{Cell, Column, Notation};
 
 /// PostgreSQL's limit.
 const MAX_DIMENSIONS: usize = 6;

@@ -2,9 +2,9 @@
 //!
 //! Its checkpoint is persisted: the watermark that is held back (8, big-endian) | the reader's checkpoint.
 
-use crate::change::{Capture, Cell, ChangeLog, ChangeReader, Column, Identity, Operation, RowChange};
 use crate::text;
-use keystead_connectors::connector_support::printable;
+use keystead_connectors::change::{Capture, Cell, ChangeLog, ChangeReader, Column, Identity, Operation, RowChange};
+use keystead_connectors::errors::printable;
 use keystead_stream::engine::ExternalResource;
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Source, SplitReader, Timestamp};
 use serde::de::DeserializeOwned;
@@ -39,7 +39,7 @@ pub struct FromCdc<E> {
 }
 
 impl<E> FromCdc<E> {
-    /// Captures from a database such as a [`PostgresCdc`](crate::PostgresCdc). It needs at least one table.
+    /// Captures from a database such as a `PostgresCdc`. It needs at least one table.
     pub fn new(database: impl ChangeLog) -> Self {
         FromCdc { log: Arc::new(database), captures: Vec::new(), decoders: Vec::new() }
     }

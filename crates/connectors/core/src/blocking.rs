@@ -40,8 +40,7 @@ pub fn wait<T: Send + 'static>(
 }
 
 /// Sleeps before a retry: 100 ms after attempt 0, doubling up to 3.2 s.
-#[cfg(any(feature = "kinesis", feature = "hdfs"))]
-pub(crate) fn back_off(attempt: usize) {
+pub fn back_off(attempt: usize) {
     std::thread::sleep(Duration::from_millis(100 << attempt.min(5)));
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The name under which a [`Decimal`] is serialized, and by which the file source recognises one.
-pub(crate) const SERDE_NAME: &str = "KeysteadDecimal";
+pub const SERDE_NAME: &str = "KeysteadDecimal";
 const MAX_SCALE: u32 = 38;
 
 /// An exact decimal number of up to 38 digits. Arithmetic returns `None` instead of rounding or overflowing.

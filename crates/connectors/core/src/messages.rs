@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 /// A reader that lends its messages, and stands at one until it is consumed.
-pub(crate) trait MessageReader: Send + 'static {
+pub trait MessageReader: Send + 'static {
     type Message<'a>;
 
     /// Consumes `used` messages, and moves on until it stands at one.
@@ -27,10 +27,10 @@ pub(crate) trait MessageReader: Send + 'static {
 }
 
 /// Skips a message by returning `None`.
-pub(crate) type Decode<R, T> = Arc<dyn Fn(&<R as MessageReader>::Message<'_>) -> Result<Option<T>> + Send + Sync>;
+pub type Decode<R, T> = Arc<dyn Fn(&<R as MessageReader>::Message<'_>) -> Result<Option<T>> + Send + Sync>;
 
 /// `what` is the system's word for a message.
-pub(crate) fn from_json<T: DeserializeOwned>(content: &[u8], what: &str) -> Result<T> {
+pub fn from_json<T: DeserializeOwned>(content: &[u8], what: &str) -> Result<T> {
     serde_json::from_slice(content).map_err(|error| {
         let cause = format!("the {what} is not the expected JSON: {}", error.to_string().escape_debug());
         Error::new(ErrorKind::BadInput, cause).with_remedy("correct the producer or the event's type")
@@ -38,7 +38,7 @@ pub(crate) fn from_json<T: DeserializeOwned>(content: &[u8], what: &str) -> Resu
 }
 
 /// The events of a reader's messages.
-pub(crate) fn decoded<R: MessageReader, T: 'static>(reader: R, decode: &Decode<R, T>) -> Box<dyn SplitReader<T>> {
+pub fn decoded<R: MessageReader, T: 'static>(reader: R, decode: &Decode<R, T>) -> Box<dyn SplitReader<T>> {
     Box::new(Split { reader, decode: Arc::clone(decode), used: 0 })
 }
 

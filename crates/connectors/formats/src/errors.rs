@@ -1,6 +1,6 @@
 //! Makes this crate's errors.
 
-use keystead_connectors::connector_support::printable;
+use keystead_connectors::errors::printable;
 use keystead_stream::{Error, ErrorKind};
 use std::fmt::Display;
 
@@ -23,7 +23,7 @@ pub(crate) fn with_kind(kind: ErrorKind) -> impl Fn(Error) -> Error {
 }
 
 /// What a library or server says, fit for a message.
-pub(crate) fn shown(said: impl Display) -> String {
+pub fn shown(said: impl Display) -> String {
     printable(&said.to_string(), 400)
 }
 

@@ -3,7 +3,8 @@
 use crate::pause::{Pause, SLICE, keep_waiting, retry_after};
 use crate::{Endpoint, Method, fatal, urls};
 use bytes::Bytes;
-use keystead_connectors::connector_support::{causes, printable, runtime};
+use keystead_connectors::blocking::{causes, runtime};
+use keystead_connectors::errors::printable;
 use keystead_connectors::store::hide;
 use keystead_stream::{Error, ErrorKind, Result};
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION};

@@ -3,7 +3,9 @@
 use crate::{fatal, invalid, urls};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use keystead_connectors::Allowlist;
-use keystead_connectors::connector_support::{causes, http_client, quoted};
+use keystead_connectors::blocking::causes;
+use keystead_connectors::errors::quoted;
+use keystead_connectors::https::http_client;
 use keystead_stream::Result;
 use keystead_util::Backoff;
 use reqwest::header::{CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING};

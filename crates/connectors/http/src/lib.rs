@@ -12,6 +12,9 @@ mod lookup;
 mod pause;
 mod progress;
 mod sink;
+#[cfg(feature = "sql")]
+#[doc(hidden)]
+pub mod sql;
 mod template;
 #[cfg(test)]
 mod tests;

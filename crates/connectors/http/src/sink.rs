@@ -1,7 +1,7 @@
 //! The HTTP sink of pipelines in Rust.
 
 use crate::HttpWriter;
-use keystead_connectors::connector_support::find_refused;
+use keystead_connectors::refused::find_refused;
 use keystead_stream::{BatchId, Error, Result, Sink, Timestamp};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};

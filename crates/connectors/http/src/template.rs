@@ -2,7 +2,7 @@
 
 use crate::invalid;
 use crate::urls::{self, MAX_URL_BYTES};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;

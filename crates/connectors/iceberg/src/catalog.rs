@@ -1,7 +1,7 @@
 //! The address and properties of a REST catalogue.
 
 use crate::invalid;
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 use url::Url;

@@ -3,7 +3,9 @@
 use crate::catalog::{DELEGATION, Properties, url};
 use crate::{IcebergTable, fatal};
 use iceberg::spec::TableMetadata;
-use keystead_connectors::connector_support::{causes, http_client, printable, wait};
+use keystead_connectors::blocking::{causes, wait};
+use keystead_connectors::errors::printable;
+use keystead_connectors::https::http_client;
 use keystead_connectors::{Allowlist, store::hide};
 use keystead_stream::{Error, ErrorKind, Result};
 use reqwest::{Method, RequestBuilder};

@@ -2,7 +2,7 @@
 
 use crate::{RestCatalog, Row, Value, invalid};
 use iceberg::spec::{self, ListType, MapType, NestedField, NestedFieldRef, PrimitiveType, Schema, StructType, Type};
-use keystead_connectors::connector_support::{printable, quoted};
+use keystead_connectors::errors::{printable, quoted};
 use keystead_stream::Result;
 use serde_json::json;
 use std::collections::BTreeMap;

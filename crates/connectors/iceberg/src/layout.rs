@@ -6,7 +6,7 @@ use iceberg::spec::{
     FormatVersion, Literal, NestedField, PartitionSpecRef, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef, Struct,
     TableMetadata, Transform, Type,
 };
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
 
 #[derive(PartialEq)]

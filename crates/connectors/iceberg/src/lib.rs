@@ -18,6 +18,9 @@ mod literals;
 mod manifests;
 mod row;
 mod sink;
+#[cfg(feature = "sql")]
+#[doc(hidden)]
+pub mod sql;
 #[cfg(test)]
 mod tests;
 mod uuids;
@@ -30,7 +33,7 @@ pub use row::{Row, RowChange, Value};
 pub use sink::ToIceberg;
 pub use writer::IcebergWriter;
 
-use keystead_connectors::connector_support::printable;
+use keystead_connectors::errors::printable;
 use keystead_stream::{Error, ErrorKind};
 
 fn fatal(cause: impl Into<String>, remedy: impl Into<String>) -> Error {

@@ -4,7 +4,7 @@
 
 use crate::{Value, fatal};
 use iceberg::spec::{Literal, Map, NestedField, PrimitiveType, Struct, StructType, Type};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
 use uuid::Uuid;
 

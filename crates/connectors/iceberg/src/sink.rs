@@ -1,7 +1,7 @@
 //! The Iceberg sink of pipelines in Rust.
 
 use crate::{IcebergTable, IcebergWriter, Row, RowChange};
-use keystead_connectors::connector_support::find_refused;
+use keystead_connectors::refused::find_refused;
 use keystead_stream::{BatchId, Error, Result, Sink, Timestamp};
 use std::time::Duration;
 

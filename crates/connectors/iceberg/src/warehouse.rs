@@ -3,7 +3,7 @@
 use crate::catalog::Properties;
 use crate::{fatal, invalid, unsupported};
 use iceberg::io::{FileIO, OutputFile};
-use keystead_connectors::connector_support::printable;
+use keystead_connectors::errors::printable;
 use keystead_connectors::{Allowlist, store::Store};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::cell::RefCell;

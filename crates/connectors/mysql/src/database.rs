@@ -2,7 +2,7 @@
 
 use crate::errors::{failed, fatal};
 use keystead_connectors::Allowlist;
-use keystead_connectors::connector_support::printable;
+use keystead_connectors::errors::printable;
 use keystead_stream::{Error, ErrorKind, Result};
 use mysql_async::{Conn, DriverError, OptsBuilder, SslOpts};
 use percent_encoding::percent_decode_str;
@@ -129,7 +129,7 @@ impl MySql {
 
     fn tls_options(&self, tls: Tls) -> Result<SslOpts> {
         // The client uses the process's provider, and panics if a program has compiled two and chosen none.
-        keystead_connectors::connector_support::install_crypto_provider();
+        keystead_connectors::https::install_crypto_provider();
         let options = SslOpts::default().with_danger_accept_invalid_certs(tls != Tls::Verified);
         let Some(path) = &self.authorities else { return Ok(options) };
         let roots = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);

@@ -1,6 +1,6 @@
 //! Which of the server's errors are retried, and the remedies for the others.
 
-use keystead_connectors::connector_support::printable;
+use keystead_connectors::errors::printable;
 use keystead_stream::{Error, ErrorKind};
 use mysql_async::{DriverError, ServerError};
 

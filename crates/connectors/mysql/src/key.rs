@@ -2,7 +2,7 @@
 
 use crate::catalog::{Attribute, Kind, Schema, Size};
 use crate::literal::{self, identifier};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, Result};
 use serde_json::value::RawValue;
 use std::net::{Ipv4Addr, Ipv6Addr};

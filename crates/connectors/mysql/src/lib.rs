@@ -12,6 +12,9 @@ mod key;
 mod literal;
 mod session;
 mod sink;
+#[cfg(feature = "sql")]
+#[doc(hidden)]
+pub mod sql;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -22,5 +25,3 @@ pub use capture::MySqlCdc;
 pub use database::MySql;
 pub use sink::ToMySql;
 pub use table::MySqlTable;
-#[doc(hidden)]
-pub use write::Write;

@@ -1,7 +1,7 @@
 //! Writes names and values into statements. Text is hexadecimal, so no mode or character set can end it early.
 
 use crate::catalog::{Attribute, Kind};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, Result};
 use serde_json::value::RawValue;
 

@@ -3,7 +3,7 @@
 
 use crate::MySql;
 use crate::errors::{failed, malformed, refused, unavailable};
-use keystead_connectors::connector_support::{runtime, wait};
+use keystead_connectors::blocking::{runtime, wait};
 use keystead_stream::Result;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, ServerError, Value};

@@ -1,7 +1,8 @@
 //! The sink of pipelines in Rust.
 
-use crate::{MySqlTable, Write};
-use keystead_connectors::connector_support::find_refused;
+use crate::MySqlTable;
+use crate::write::Write;
+use keystead_connectors::refused::find_refused;
 use keystead_stream::{BatchId, Error, ErrorKind, Result, Sink, Timestamp};
 use serde::Serialize;
 

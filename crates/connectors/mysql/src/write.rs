@@ -9,7 +9,7 @@ use crate::literal::{self, identifier};
 use crate::session::Session;
 use crate::table::Members;
 use crate::{MySqlTable, key};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{BatchId, Error, Result};
 use mysql_async::ServerError;
 use std::collections::HashMap;

@@ -47,7 +47,9 @@ fn a_stored_plan_is_built_without_its_functions() {
     let plan: Plan = serde_json::from_str(include_str!("plan.json")).unwrap();
     assert_eq!(serde_json::to_value(&plan).unwrap(), include_str!("plan.json").parse::<serde_json::Value>().unwrap());
     let plan = keystead_sql_streaming::migrate::plan(plan).unwrap();
-    let dataflow = dataflow::build(&plan, &Functions::new().with_workers(calls(|_| panic!("called")))).unwrap();
+    let dataflow =
+        dataflow::build(&plan, &Functions::new().with_workers(calls(|_| panic!("called"))), Default::default())
+            .unwrap();
     let uids = Vec::from_iter(dataflow.graph().nodes.iter().map(|node| node.uid.as_str()));
     assert_eq!(uids[..4], ["values-1", "call-1", "process-1", "group-1"]);
 }

@@ -1,4 +1,4 @@
-//! The part of Keystead's SQL that runs for each row: operators, formats and connectors.
+//! The part of Keystead's SQL that runs for each row: operators, and the sources and sinks of tables.
 //!
 //! It builds a dataflow from a stored [`plan::Plan`], and depends on neither DataFusion nor a SQL parser. That lets a
 //! build optimise it without optimising the planner. Programs use it through `keystead-sql`, which re-exports its API.

@@ -1,11 +1,12 @@
 //! Converts a value to the type of the column that it is written to. Unlike a cast, this drops no fraction silently.
 
 use crate::bad;
+use keystead_formats::sql::json::read_json;
+use keystead_formats::sql::scalar::parse as parse_scalar;
 use keystead_sql_streaming::data::text::{parse_text, quoted, to_text};
 use keystead_sql_streaming::data::{Column, SqlType, Value};
 use keystead_sql_streaming::functions::cast::cast_value;
 use keystead_sql_streaming::tables::{Table, managed};
-use keystead_sql_streaming::tables::{parse_scalar, read_json};
 use keystead_stream::{Error, ErrorKind, Result};
 
 fn fits(from: &SqlType, to: &SqlType) -> bool {

@@ -2,10 +2,11 @@
 
 use crate::store::Entry;
 use bytes::Bytes;
+use keystead_connectors::sql::sink::Encode;
 use keystead_index::{Definition, fingerprint};
 use keystead_sql_streaming::data::text::{quoted, to_text};
 use keystead_sql_streaming::data::{Row, SqlType, Value};
-use keystead_sql_streaming::tables::{MapFormat, RowEncoder, Table, managed};
+use keystead_sql_streaming::tables::{MapFormat, Table, managed};
 use keystead_stream::engine::MAX_KEY_BYTES;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub struct Target {
     /// Whether SQL has created the map for it.
     pub(crate) owns_map: bool,
     pub(crate) indexes: Vec<Index>,
-    encode: RowEncoder,
+    encode: Encode,
 }
 
 pub(crate) struct Index {

@@ -39,7 +39,6 @@ pub use cluster::Cluster;
 pub use cluster::PlanChange;
 pub use control::{cancel_warning, key_codec, new_sink_map};
 pub use host::value_codec;
-pub use keystead_connectors::*;
 pub use keystead_stream::*;
 pub use keystead_wire::report::{
     Output, OutputPage, PipelineInfo, PipelineReport, PipelineState, StageReport, StateEntry, StatePage,

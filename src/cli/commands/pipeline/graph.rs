@@ -12,7 +12,7 @@ use crate::error::{Code, Error, Result};
 use crate::stream::PipelineReport;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use keystead_connectors::FileOptions;
+use keystead_files::FileOptions;
 use keystead_graph::job::{self, Algorithm, Arguments, Id, Input, Options};
 use serde_json::{Map, Value, json};
 use std::hash::{BuildHasher, RandomState};

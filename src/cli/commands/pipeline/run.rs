@@ -6,7 +6,7 @@ use super::{Out, note, print_json, print_line, savepoint, show};
 use crate::client::{Pipelines, RunningPipeline};
 use crate::error::{Code, Error, Result};
 use crate::stream::{PipelineReport, PipelineState, Restore};
-use keystead_connectors::FileOptions;
+use keystead_files::FileOptions;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::path::Path;

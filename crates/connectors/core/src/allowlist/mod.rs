@@ -11,7 +11,7 @@ mod secrets;
 mod tests;
 mod urls;
 
-use crate::values::quoted;
+use crate::errors::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -148,7 +148,7 @@ impl Allowlist {
 }
 
 /// A host as it is written in a URL, such that no part of it is read as a port, path or query.
-pub(crate) fn host_in_url(host: &str) -> String {
+pub fn host_in_url(host: &str) -> String {
     match host.parse::<std::net::Ipv6Addr>() {
         Ok(address) => format!("[{address}]"),
         Err(_) => url::form_urlencoded::byte_serialize(host.as_bytes()).collect(),
@@ -163,11 +163,11 @@ fn resolved_setting(path: &Path) -> Result<PathBuf> {
 }
 
 fn quoted_path(path: &Path) -> String {
-    format!("\"{}\"", crate::files::errors::shown(path))
+    format!("\"{}\"", crate::errors::shown(path))
 }
 
 fn url_refused(url: &str) -> Error {
-    let cause = format!("\"{}\" is not among the URLs that this peer may use", crate::values::printable(url, 300));
+    let cause = format!("\"{}\" is not among the URLs that this peer may use", crate::errors::printable(url, 300));
     refused(cause, "use an allowed URL, or add this one to --allow-urls on every peer")
 }
 

@@ -1,7 +1,7 @@
 //! The files and variables that a secret may name. They have a list of their own, so that no table can read them.
 
 use super::{Allowlist, paths, quoted_path, refused};
-use crate::values::quoted;
+use crate::errors::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 

@@ -99,37 +99,6 @@ fn options_cannot_redirect_an_allowed_store() {
 }
 
 #[test]
-fn every_server_of_a_postgres_url_is_checked() {
-    let list = Allowlist::default().files([""; 0]).and_then(|it| it.urls(["postgresql://db/shop"])).expect("valid");
-    let check = |url| crate::postgres::Postgres::new(url).expect(url).check_allowed(&list);
-    assert_eq!(check("jdbc:postgresql://ann:secret@db:5432/shop?sslmode=require"), Ok(()));
-    for url in [
-        "postgresql://db/other",
-        "postgresql://db,other/shop",
-        "postgresql://db/shop?host=other",
-        "postgresql://db/shop?hostaddr=192.0.2.1",
-        "postgresql://db/shop?dbname=other",
-        "postgresql://%2Fsrv%2Fsockets/shop",
-        "postgresql://db/shop?sslrootcert=/srv/key",
-    ] {
-        assert!(check(url).is_err(), "{url}");
-    }
-}
-
-#[cfg(feature = "kafka")]
-#[test]
-fn kafka_servers_and_files_are_checked() {
-    use crate::kafka::Kafka;
-    let list = Allowlist::default().files(["/srv/in"]).and_then(|it| it.urls(["kafka://a", "kafka://b:1"]));
-    let list = list.expect("valid");
-    let allowed = Kafka::new("a:9092, SSL://b:1").property("ssl.ca.location", "/srv/in/ca.pem");
-    assert_eq!(allowed.check_allowed(&list), Ok(()));
-    assert!(Kafka::new("a,c").check_allowed(&list).is_err());
-    assert!(Kafka::new("a").property("metadata.broker.list", "c").check_allowed(&list).is_err());
-    assert!(Kafka::new("a").property("ssl.key.location", "/srv/key").check_allowed(&list).is_err());
-}
-
-#[test]
 fn a_mysql_server_can_be_listed_without_its_usual_port() {
     let list = Allowlist::default().urls(["mysql://db/shop"]).unwrap();
     assert_eq!(["mysql://db:3306/shop", "mysql://db:3307/shop"].map(|url| list.check_url(url).is_ok()), [true, false]);

@@ -205,18 +205,21 @@ impl Store {
     }
 
     /// The bucket that holds this folder, the start of its URL up to the path, and the folder's path.
-    pub(crate) fn into_bucket(mut self) -> (Store, String, String) {
+    #[doc(hidden)]
+    pub fn into_bucket(mut self) -> (Store, String, String) {
         let prefix = format!("{}://{}/", self.address.scheme, self.address.authority);
         let path = std::mem::take(&mut self.address.path);
         (self, prefix, path)
     }
 
-    pub(crate) fn stat(&self, name: &str) -> Result<Option<Object>> {
+    #[doc(hidden)]
+    pub fn stat(&self, name: &str) -> Result<Option<Object>> {
         self.on(name, |path| self.backend.stat(path))
     }
 
     /// The objects in a folder of a bucket, with their whole paths: at least those directly inside it, or all.
-    pub(crate) fn objects_in(&self, folder: &str, is_deep: bool) -> Result<Vec<Object>> {
+    #[doc(hidden)]
+    pub fn objects_in(&self, folder: &str, is_deep: bool) -> Result<Vec<Object>> {
         let objects = if is_deep { self.backend.list(folder) } else { self.backend.files(folder) };
         objects.map_err(|error| error.at(Address { path: folder.to_owned(), ..self.address.clone() }.shown()))
     }

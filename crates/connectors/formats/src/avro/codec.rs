@@ -10,7 +10,7 @@ use crate::wire;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::ResolvedSchema;
 use apache_avro::writer::datum::GenericDatumWriter;
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -83,7 +83,7 @@ impl fmt::Debug for AvroCodec {
 }
 
 /// A schema in the forms that Rust values need.
-pub(super) struct Parsed {
+pub struct Parsed {
     pub(super) document: Document,
     graph: Schema,
     schema: apache_avro::Schema,
@@ -91,11 +91,17 @@ pub(super) struct Parsed {
 }
 
 impl Parsed {
-    pub(super) fn new(text: &str, references: &[(String, String)]) -> Result<Parsed> {
+    /// Parses a schema, with the names and texts of those that it refers to.
+    pub fn new(text: &str, references: &[(String, String)]) -> Result<Parsed> {
         let graph = Schema::parse(text, references)?;
         let parsed = apache_avro::Schema::parse_str_with_list(text, references.iter().map(|(_, text)| text));
         let (schema, references) = parsed.map_err(malformed)?;
         Ok(Parsed { document: Document { text: text.to_owned(), ..Document::default() }, graph, schema, references })
+    }
+
+    /// The schema as it was given.
+    pub fn text(&self) -> &str {
+        &self.document.text
     }
 
     /// A writer's schema, unless the library would resolve it wrongly: it ignores aliases, scales and some units.
@@ -139,7 +145,8 @@ impl Parsed {
         Ok(writer)
     }
 
-    pub(super) fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
+    /// Appends a value as a record of this schema.
+    pub fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
         let written = GenericDatumWriter::builder(&self.schema).build().and_then(|writer| writer.write_ser(out, value));
         written.map(drop).map_err(|error| {
             Error::failed(format!("the event does not fit the Avro schema: {}", shown(error)))
@@ -147,7 +154,8 @@ impl Parsed {
         })
     }
 
-    pub(super) fn read<T: DeserializeOwned>(&self, writer: &Parsed, mut bytes: &[u8]) -> Result<T> {
+    /// Reads a record that was written with the schema `writer`.
+    pub fn read<T: DeserializeOwned>(&self, writer: &Parsed, mut bytes: &[u8]) -> Result<T> {
         let mut input = Input::new(bytes);
         input.skip(&writer.graph, writer.graph.root, 0).and_then(|()| input.end())?;
         let schemata = || Vec::from_iter(writer.references.iter().chain([&writer.schema]));

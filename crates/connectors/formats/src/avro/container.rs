@@ -5,7 +5,7 @@ use super::schema::Schema;
 use crate::errors::{fatal, shown};
 use crate::registry::MAX_SCHEMA_BYTES;
 use apache_avro::Codec;
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, Result};
 use std::fmt::Display;
 use std::io::{self, BufRead, Read};
@@ -193,7 +193,7 @@ impl<R: BufRead> Reader<R> {
 }
 
 /// The content of a file with the records that `encode` appends. Equal records give equal files.
-pub(crate) fn write<T>(
+pub fn write<T>(
     schema: &str,
     compression: AvroCompression,
     records: &[T],

@@ -5,8 +5,8 @@
 //! So [`schema`] and [`binary`] read and write SQL's rows, and check each value before the library gets it.
 
 pub(crate) mod binary;
-pub(crate) mod codec;
-pub(crate) mod container;
-pub(crate) mod files;
+pub mod codec;
+pub mod container;
+pub mod file;
 mod resolve;
 pub(crate) mod schema;

@@ -2,7 +2,7 @@
 
 use crate::errors::{invalid, shown};
 use crate::registry::MAX_SCHEMA_BYTES;
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, Result};
 use serde_json::Value as Json;
 use std::collections::HashMap;

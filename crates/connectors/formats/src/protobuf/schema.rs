@@ -7,7 +7,7 @@ use crate::local;
 use crate::registry::{Document, MAX_REFERENCES, MAX_SCHEMA_BYTES, Registered};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use keystead_connectors::connector_support::{listed, quoted};
+use keystead_connectors::errors::{listed, quoted};
 use keystead_stream::Result;
 use prost::Message;
 use prost_reflect::prost_types::FileDescriptorSet;

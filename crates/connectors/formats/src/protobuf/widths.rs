@@ -4,7 +4,7 @@
 //! Damaged input is left to the decoder.
 
 use crate::errors::bad;
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::Result;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};

@@ -3,7 +3,8 @@
 use super::MAX_SCHEMA_BYTES;
 use crate::errors::{fatal, invalid, shown};
 use keystead_connectors::Allowlist;
-use keystead_connectors::connector_support::{causes, http_client, wait};
+use keystead_connectors::blocking::{causes, wait};
+use keystead_connectors::https::http_client;
 use keystead_stream::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};

@@ -8,7 +8,7 @@ mod http;
 use crate::cache::Cache;
 use crate::errors::{bad, fatal, with_kind};
 use http::{Answer, Credentials, Server};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::{ErrorKind, Result};
 use serde::Deserialize;
 use serde_json::json;

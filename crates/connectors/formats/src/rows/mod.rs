@@ -8,13 +8,13 @@ mod protobuf;
 mod scalar;
 
 pub use crate::avro::container::merge as merge_avro_files;
-pub use crate::avro::files::AvroFile;
+pub use crate::avro::file::AvroFile;
 pub use avro::AvroRows;
 pub use protobuf::{ProtobufOptions, ProtobufRows, ProtobufSource};
 
 use crate::SchemaRegistry;
 use crate::errors::{bad, invalid};
-use keystead_connectors::connector_support::listed;
+use keystead_connectors::errors::listed;
 use keystead_sql_types::data::{Column, Row, Value};
 use keystead_stream::{Error, Result};
 use std::sync::Arc;

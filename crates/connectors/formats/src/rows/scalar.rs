@@ -2,7 +2,7 @@
 
 use crate::avro::schema::MICROS;
 use crate::errors::{bad, invalid};
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_sql_types::data::{SqlType, Value, decimal, multiset, text};
 use keystead_stream::{Error, Result};
 use std::collections::BTreeMap;

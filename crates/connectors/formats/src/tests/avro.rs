@@ -278,7 +278,7 @@ fn a_sign_after_the_point_is_not_a_decimal() {
 }
 
 /// The schema and the bytes of a record whose array has this many elements, and whose padding allows that number.
-pub(super) fn padded_array(items: &serde_json::Value, element: &[u8], count: usize) -> (String, Vec<u8>) {
+fn padded_array(items: &serde_json::Value, element: &[u8], count: usize) -> (String, Vec<u8>) {
     let fields = json!([{"name": "a", "type": {"type": "array", "items": items}}, {"name": "pad", "type": "bytes"}]);
     let mut bytes = Vec::new();
     put_long(&mut bytes, count as i64);
@@ -290,7 +290,7 @@ pub(super) fn padded_array(items: &serde_json::Value, element: &[u8], count: usi
 
 /// A record that is read only for its errors.
 #[derive(serde::Deserialize)]
-pub(super) struct Anything {}
+struct Anything {}
 
 #[test]
 fn padding_does_not_buy_room_for_elements_that_take_no_bytes() {

@@ -5,7 +5,7 @@ mod commits;
 mod rows;
 
 use crate::{Column, ColumnType, IcebergTable, RestCatalog, Row, RowChange};
-use keystead_connectors::connector_support::wait;
+use keystead_connectors::blocking::wait;
 use keystead_stream::{BatchId, ErrorKind, Result};
 use keystead_testkit::{HttpRequest, http_response, require_server, serve_http};
 use std::process::Command;
@@ -43,7 +43,7 @@ fn fails<T: std::fmt::Debug>(result: Result<T>, kind: ErrorKind, text: &str) {
 /// The real catalogue's answer.
 fn forward(request: &HttpRequest) -> (u16, String) {
     let url = std::env::var("KEYSTEAD_TEST_ICEBERG").unwrap() + &request.target;
-    let client = keystead_connectors::connector_support::http_client().tls_certs_only([]).build().unwrap();
+    let client = keystead_connectors::https::http_client().tls_certs_only([]).build().unwrap();
     let request = client.request(request.method.parse().unwrap(), url).body(request.body.clone());
     let answer = async {
         let response = request.send().await.unwrap();

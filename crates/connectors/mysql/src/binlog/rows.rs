@@ -5,7 +5,7 @@ use super::{Input, inflate};
 use crate::catalog::{Attribute, Kind};
 use crate::session::Pool;
 use bytes::Bytes;
-use keystead_cdc::change::Cell;
+use keystead_connectors::change::Cell;
 use keystead_stream::Error;
 
 /// Types of events: both versions, and both as MariaDB compresses them.

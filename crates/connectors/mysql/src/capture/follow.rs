@@ -7,7 +7,7 @@ use super::{READ_AGAIN, Snapshots};
 use crate::binlog::rows::{Images, Layout};
 use crate::binlog::{Binlog, Entry, Item, Place, file_name};
 use crate::errors::fatal;
-use keystead_cdc::change::Operation;
+use keystead_connectors::change::Operation;
 use keystead_stream::{Result, Timestamp};
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use crate::binlog::file_name;
 use crate::errors::fatal;
 use crate::session::Session;
 use definition::Definition;
-use keystead_cdc::change::{Capture, ChangeLog, ChangeReader};
+use keystead_connectors::change::{Capture, ChangeLog, ChangeReader};
 use keystead_stream::engine::ExternalResource;
 use keystead_stream::{Error, Result};
 use position::Position;

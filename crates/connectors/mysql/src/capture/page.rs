@@ -1,7 +1,7 @@
 //! The rows of a snapshot in a checkpoint. Each cell is a tag, which a text follows with its varint length.
 
 use bytes::Bytes;
-use keystead_cdc::change::Cell;
+use keystead_connectors::change::Cell;
 use keystead_stream::engine::varint;
 
 /// The most text in one row. A page and its corrections each have about as much, and a checkpoint holds 2 MiB.

@@ -4,7 +4,7 @@ use super::definition::{Definition, Key};
 use crate::binlog::Place;
 use crate::errors::fatal;
 use bytes::Bytes;
-use keystead_cdc::change::Capture;
+use keystead_connectors::change::Capture;
 use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 
@@ -106,7 +106,7 @@ impl Position {
 mod tests {
     use super::*;
     use crate::catalog::{Attribute, Kind};
-    use keystead_cdc::change::{Cell, Identity};
+    use keystead_connectors::change::{Cell, Identity};
 
     #[test]
     fn a_checkpoint_has_golden_bytes() {

@@ -14,8 +14,8 @@ use super::{READ_AGAIN, Snapshots};
 use crate::binlog::{Place, file_name};
 use crate::catalog::Attribute;
 use crate::errors::{CHECK_LOGIN, fatal, malformed, unavailable};
-use keystead_cdc::change::{Capture, Cell, ChangeReader, Column, Operation, RowChange};
 use keystead_connectors::Allowlist;
+use keystead_connectors::change::{Capture, Cell, ChangeReader, Column, Operation, RowChange};
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;
 

@@ -144,7 +144,7 @@ mod tests {
     use super::super::position::Phase;
     use super::*;
     use crate::catalog::{Attribute, Kind};
-    use keystead_cdc::change::{Capture, Identity};
+    use keystead_connectors::change::{Capture, Identity};
 
     #[test]
     fn statements_are_judged_by_what_they_do_to_the_used_columns() {

@@ -13,7 +13,7 @@ use crate::errors::unavailable;
 use crate::literal;
 use crate::session::Session;
 use bytes::Bytes;
-use keystead_cdc::change::Capture;
+use keystead_connectors::change::Capture;
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 

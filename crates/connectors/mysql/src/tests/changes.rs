@@ -1,8 +1,8 @@
 //! Snapshots under load, and the changes that follow them.
 
 use super::*;
-use keystead_cdc::change::Operation;
 use keystead_cdc::{Change, FromCdc};
+use keystead_connectors::change::Operation;
 use keystead_stream::{Next, Source, Timestamp};
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 
 use super::{DATABASE, Db};
 use crate::MySqlCdc;
-use keystead_cdc::change::{Capture, Cell, ChangeLog, ChangeReader, Identity, Operation, RowChange};
 use keystead_cdc::text::json;
+use keystead_connectors::change::{Capture, Cell, ChangeLog, ChangeReader, Identity, Operation, RowChange};
 use keystead_stream::{Error, ErrorKind, Next, Result, Timestamp};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! What the log lacks is an error, or makes a table be read again.
 
 use super::*;
-use keystead_cdc::change::{ChangeLog, Identity};
+use keystead_connectors::change::{ChangeLog, Identity};
 use keystead_stream::engine::ExternalResource;
 
 /// The follower stops with these words, and recovers once it may take new snapshots.

@@ -12,9 +12,9 @@ use crate::plan::Op;
 use crate::syntax::{Insert, Name, STATIC_PARTITION, invalid, refuse, unknown};
 use crate::tables::managed;
 use crate::tables::{self, Table};
+use keystead_formats::sql::scalar::parse as parse_scalar;
 use keystead_sql_streaming::functions::zones::typing;
 use keystead_sql_streaming::plan::zones;
-use keystead_sql_streaming::tables::parse_scalar;
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 

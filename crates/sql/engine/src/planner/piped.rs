@@ -105,7 +105,7 @@ impl Piped {
             let last = graph.lower_query(&optimize::optimize(rows.clone())?)?;
             graph.add_sink(Op::Collect, last, graph.columns(last).to_vec());
             let mut plan = self.settings.plan(graph.finish()?);
-            keystead_sql_streaming::batch::piped::read_once(&mut plan)?;
+            keystead_sql_streaming::batch::piped::read_once(&mut plan, crate::tables::CONNECTORS)?;
             crate::operators::check(&plan, &self.functions)?;
             crate::dataflow::build(&plan, &self.functions).map(|_| plan)
         };

@@ -9,6 +9,7 @@ use crate::functions::Functions;
 use crate::migrate::jobs::Legacy;
 use crate::plan::{Op, Plan};
 use crate::syntax::{Create, Definition, Name, Statement, quoted};
+use crate::tables::CONNECTORS;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
@@ -160,7 +161,7 @@ fn mapping(arguments: &Json, saved: &Metadata, may_drop: bool, functions: &Funct
     let options = options.unwrap_or_default();
     let old = SavedPlan::of_savepoint(saved)?.map(|old| old.plan);
     let Some(old) = old.filter(|old| !is_unchanged(old, &plan, options)) else { return Ok(None) };
-    let (report, mapping) = evolution::compare((saved, &old), &plan, options, functions)?;
+    let (report, mapping) = evolution::compare((saved, &old), &plan, options, functions, CONNECTORS)?;
     report.check(may_drop).map(|()| mapping)
 }
 

@@ -80,7 +80,7 @@ impl Session {
     /// Checks that the plan's files, topics and databases can be reached.
     pub(super) async fn reachable(&self, plan: Permitted) -> Result<Permitted> {
         self.prepare_streams(&plan).await?;
-        self.blocking(move |resolver| tables::probe_with(&plan, resolver).map(|()| plan)).await
+        self.blocking(move |resolver| tables::probe(&plan, resolver).map(|()| plan)).await
     }
 
     /// Waits for a job's end if the session asks for that. Otherwise returns the job, which is still running.
@@ -208,7 +208,7 @@ impl Session {
     fn open_files(&self, job: &Job, remedy: &str) -> Vec<String> {
         let plan = self.shared.host.plan_of_job(&job.name).filter(|_| job.state != "finished");
         let warning = |node: &Node| match &node.op {
-            Op::Insert(table) if keystead_sql_streaming::tables::rolls_files(table) => {
+            Op::Insert(table) if keystead_files::sql::rolls_files(table) => {
                 Some(format!("the last rows of {} may be in hidden folders .open-*; {remedy}", table.name))
             }
             _ => None,

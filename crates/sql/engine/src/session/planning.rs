@@ -11,6 +11,7 @@ use crate::migrate::jobs::Legacy;
 use crate::plan::{Op, Plan};
 use crate::planner::{self, Parameter, Settings};
 use crate::syntax::Statement;
+use crate::tables::CONNECTORS;
 
 /// The plans that a job may continue.
 #[derive(Clone, Copy, Default)]
@@ -93,7 +94,13 @@ impl Session {
         if let Some(Savepoint { job: Some((metadata, saved)), options, .. }) = earlier.savepoint
             && earlier.launched.is_none()
         {
-            settings.writers.match_state(&mut plan, (metadata, &saved.plan), *options, &objects.functions)?;
+            settings.writers.match_state(
+                &mut plan,
+                (metadata, &saved.plan),
+                *options,
+                &objects.functions,
+                CONNECTORS,
+            )?;
         }
         Ok(plan)
     }

@@ -4,6 +4,7 @@ use super::guard::Permitted;
 use super::job::SavedPlan;
 use super::{Result, Session, job};
 use crate::plan::Plan;
+use crate::tables::CONNECTORS;
 use keystead_sql_streaming::evolution::{
     self, Fate, IGNORE_FILTERS, IGNORE_UNCLAIMED, Options, Output, RECOVERY_PATH, Report,
 };
@@ -32,7 +33,7 @@ impl Session {
 
     pub(super) fn compare(&self, savepoint: &Savepoint, plan: &Plan) -> Result<Report> {
         let Some((metadata, saved)) = &savepoint.job else { return Ok(Report::default()) };
-        Ok(evolution::compare((metadata, &saved.plan), plan, savepoint.options, &self.shared.functions)?.0)
+        Ok(evolution::compare((metadata, &saved.plan), plan, savepoint.options, &self.shared.functions, CONNECTORS)?.0)
     }
 
     /// A changed job's plan, with the saved nodes of its unchanged inserts if the state fits only those.

@@ -4,7 +4,7 @@ use crate::data::json::{parse_json, write_json};
 use crate::data::{Column, Row, SqlType, Value, arrow as convert};
 use crate::expr::Expr;
 use crate::plan::{Op, Plan};
-use crate::tables::{self, managed};
+use crate::tables::{self, Connectors, managed};
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use keystead_stream::{Error, ErrorKind, Result};
@@ -13,7 +13,7 @@ use keystead_stream::{Error, ErrorKind, Result};
 const EVENT_BYTES: usize = 64 << 10;
 
 /// Makes a plan read each table once, and hold its watermarks back until the end, so that no row is late.
-pub fn read_once(plan: &mut Plan) -> Result<()> {
+pub fn read_once(plan: &mut Plan, connectors: Connectors) -> Result<()> {
     plan.state_ttl_ms = None;
     for node in &mut plan.nodes {
         let Op::Scan(scan) = &mut node.op else { continue };
@@ -22,7 +22,7 @@ pub fn read_once(plan: &mut Plan) -> Result<()> {
         }
         if managed::is_map(&scan.table) {
             scan.table.set_option(managed::ONCE, "true");
-        } else if !tables::capabilities(&scan.table)?.bounded {
+        } else if !tables::capabilities(&scan.table, connectors)?.bounded {
             let cause = format!("this query needs input that ends, and that of `{}` does not", scan.table.name);
             let remedy = "give the table an end, such as 'scan.bounded.mode', or use a streaming query";
             return Err(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy));

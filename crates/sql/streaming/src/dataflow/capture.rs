@@ -9,8 +9,10 @@ use crate::data::Row;
 use crate::functions::{Functions, clock};
 use crate::plan::Scan;
 use crate::tables::secrets::Resolver;
-use crate::tables::{Table, cdc};
-use keystead_cdc::change::{Capture, ChangeLog, ChangeReader};
+use crate::tables::{Connectors, Table, cdc};
+use keystead_cdc::sql::{capture, idle_timeout};
+use keystead_connectors::change::{Capture, ChangeLog, ChangeReader};
+use keystead_connectors::sql::Connector;
 use keystead_stream::engine::{Code, ExternalResource, Output, Read, Reader, Role, varint};
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;
@@ -20,26 +22,30 @@ const VERSION: u8 = 1;
 const RETAINED_GAUGE: &str = "retained_log_bytes";
 
 /// The label and role of the source of these scans. It can be idle if all tables with a watermark can.
-pub(super) fn node(table: &Table, scans: &[(usize, &Scan)]) -> Result<(String, Role)> {
+pub(super) fn node(table: &Table, scans: &[(usize, &Scan)], connectors: Connectors) -> Result<(String, Role)> {
     let timed = scans.iter().filter(|(_, scan)| scan.watermark.is_some());
-    let timeouts: Option<Vec<Duration>> =
-        timed.map(|(_, scan)| cdc::idle_timeout(&scan.table)).collect::<Result<_>>()?;
+    let timeouts: Option<Vec<Duration>> = timed.map(|(_, scan)| idle_timeout(&scan.table)).collect::<Result<_>>()?;
     let idle_after_ms = timeouts.into_iter().flatten().max().map(|idle| idle.as_millis() as u64);
-    Ok((cdc::log(&Resolver::placeholders(table))?.describe(), Role::Source { splits: 1, idle_after_ms }))
+    let log = connectors.find(table)?.change_log(&Resolver::placeholders(table))?;
+    Ok((log.describe(), Role::Source { splits: 1, idle_after_ms }))
 }
 
 /// A table's database, with the secrets that it has at each use.
 #[derive(Clone)]
-pub(super) struct Database(Table, Resolver);
+pub(super) struct Database {
+    table: Table,
+    resolver: Resolver,
+    connector: &'static dyn Connector,
+}
 
 impl Database {
-    pub(super) fn new(table: &Table, functions: &Functions) -> Database {
-        Database(table.clone(), Resolver::of(functions))
+    pub(super) fn new(table: &Table, functions: &Functions, connectors: Connectors) -> Result<Database> {
+        Ok(Database { table: table.clone(), resolver: Resolver::of(functions), connector: connectors.find(table)? })
     }
 
     fn with<T>(&self, work: impl FnOnce(&dyn ChangeLog) -> Result<T>) -> Result<T> {
-        let Database(table, resolver) = self;
-        work(&*cdc::log(&resolver.resolve(table)?)?).map_err(|error| resolver.judge(table, error))
+        let Database { table, resolver, connector } = self;
+        work(&*connector.change_log(&resolver.resolve(table)?)?).map_err(|error| resolver.judge(table, error))
     }
 }
 
@@ -71,7 +77,7 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn new(scan: &Scan, program: Program) -> Result<Lane> {
-        let (capture, idle_timeout) = (cdc::capture(&scan.table, &scan.read)?, cdc::idle_timeout(&scan.table)?);
+        let (capture, idle_timeout) = (capture(&scan.table, &scan.read)?, idle_timeout(&scan.table)?);
         Ok(Lane {
             capture,
             decoder: cdc::Decoder::new(scan)?,

@@ -17,7 +17,8 @@ use crate::functions::Functions;
 use crate::operators::{self, Built};
 use crate::plan::{FORMAT, Op, Plan, Scan};
 use crate::tables;
-use crate::tables::{cdc, changelog, managed};
+use crate::tables::{Connectors, cdc, changelog, managed};
+use keystead_connectors::sql::source::Source;
 use keystead_stream::engine::{self, Code, Dataflow, Graph, Role, Routing, StateSpec};
 use keystead_stream::{Error, ErrorKind, KeyFormat, Result};
 use std::collections::BTreeMap;
@@ -50,17 +51,17 @@ pub(crate) struct Route {
 ///
 /// A stage's uid is its kind of operator and a count of that kind, so the same statement always gives the same uids.
 /// They do not identify state across a change of the statement.
-pub fn build(plan: &Plan, functions: &Functions) -> Result<Dataflow> {
-    lay_out(plan, functions).map(|(dataflow, _)| dataflow)
+pub fn build(plan: &Plan, functions: &Functions, connectors: Connectors) -> Result<Dataflow> {
+    lay_out(plan, functions, connectors).map(|(dataflow, _)| dataflow)
 }
 
-pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, Layout)> {
+pub(crate) fn lay_out(plan: &Plan, functions: &Functions, connectors: Connectors) -> Result<(Dataflow, Layout)> {
     check(plan)?;
     volatile::check_updates(plan)?;
     let graph = Graph { on_error: plan.on_error, ..Graph::default() };
     let (code, places, layout) = Default::default();
     let functions = &functions.refusing_calls(true);
-    let mut builder = Builder { plan, functions, graph, code, places, layout, steps: 0 };
+    let mut builder = Builder { plan, functions, connectors, graph, code, places, layout, steps: 0 };
     builder.add_nodes()?;
     let key_columns = builder.key_columns();
     let portable = builder.places.values().filter_map(Place::portable_source).collect();
@@ -74,7 +75,7 @@ pub(crate) fn lay_out(plan: &Plan, functions: &Functions) -> Result<(Dataflow, L
         if let Op::Scan(Scan { table, .. }) = &plan.nodes[*node].op
             && changelog::is_direct(table)
         {
-            dataflow.resources.insert(place.start, Arc::new(Database::new(table, functions)));
+            dataflow.resources.insert(place.start, Arc::new(Database::new(table, functions, connectors)?));
         }
         // A scan whose time the query does not use has no watermark, and would block its group indefinitely.
         if let Op::Scan(Scan { table, watermark: Some(_), .. }) = &plan.nodes[*node].op {
@@ -139,7 +140,7 @@ enum Place {
     /// With the stage that commits its rows, if the steps behind it could not be replayed.
     Source {
         at: usize,
-        table: Option<tables::Source>,
+        table: Option<Source>,
         stage: Option<usize>,
     },
     /// The first of the scans that share the source of a database.
@@ -157,9 +158,7 @@ enum Place {
 impl Place {
     fn portable_source(&self) -> Option<usize> {
         match self {
-            Place::Source { at, table: Some(tables::Source { is_portable: true, .. }), .. } | Place::Capture(at) => {
-                Some(*at)
-            }
+            Place::Source { at, table: Some(Source { is_portable: true, .. }), .. } | Place::Capture(at) => Some(*at),
             _ => None,
         }
     }
@@ -168,6 +167,7 @@ impl Place {
 struct Builder<'a> {
     plan: &'a Plan,
     functions: &'a Functions,
+    connectors: Connectors,
     graph: Graph,
     code: Vec<Code>,
     places: BTreeMap<usize, Place>,
@@ -250,11 +250,11 @@ impl Builder<'_> {
                 Op::Scan(_) | Op::Values(_) | Op::Insert(_) | Op::Collect => continue,
                 op if is_stateless(op) => continue,
                 Op::LookupJoin(_) => {
-                    let (built, key) = tables::lookup(self.plan, index, self.functions)?;
+                    let (built, key) = tables::lookup(self.plan, index, self.functions, self.connectors)?;
                     stages.insert(index, (built, vec![Key::Custom(key)]));
                     continue;
                 }
-                Op::Normalize(_) => tables::normalize(self.plan, index)?,
+                Op::Normalize(_) => tables::normalize(self.plan, index, self.connectors)?,
                 _ => operators::build(self.plan, index, self.functions)?,
             };
             let keys = built.keys.iter().cloned().map(Key::Columns).collect();
@@ -282,7 +282,7 @@ impl Builder<'_> {
     fn add_capture(&mut self, index: usize, scan: &Scan) -> Result<()> {
         let scans = cdc::sharing(self.plan, &scan.table)?;
         if scans[0].0 == index {
-            let (label, role) = capture::node(&scan.table, &scans)?;
+            let (label, role) = capture::node(&scan.table, &scans, self.connectors)?;
             let at = self.add(self.uid("capture", false), &label, role, Code::BuiltIn);
             self.places.insert(index, Place::Capture(at));
             self.layout.places.extend(scans.iter().map(|(index, _)| (*index, at..at + 1)));
@@ -296,12 +296,12 @@ impl Builder<'_> {
             let steps = self.steps_behind(index, at, &[])?;
             lanes.push(Lane::new(scan, self.program(scan, &self.plan.nodes[index].columns, steps)?)?);
         }
-        Ok(capture::code(Database::new(&first.table, self.functions), lanes))
+        Ok(capture::code(Database::new(&first.table, self.functions, self.connectors)?, lanes))
     }
 
     fn add_source(&mut self, op: &Op, is_replayable: bool) -> Result<Place> {
         let (uid, table) = match op {
-            Op::Scan(scan) => (self.scan_uid(scan), Some(tables::source(scan, self.functions)?)),
+            Op::Scan(scan) => (self.scan_uid(scan), Some(tables::source(scan, self.functions, self.connectors)?)),
             _ => (self.uid("values", false), None),
         };
         let (label, splits, idle_after_ms) = table
@@ -331,7 +331,8 @@ impl Builder<'_> {
     }
 
     fn add_insert(&mut self, index: usize, has_stage_before: bool) -> Result<Place> {
-        let tables::Sink { nodes, emit } = tables::sink(self.plan, index, has_stage_before, self.functions)?;
+        let tables::Sink { nodes, emit } =
+            tables::sink(self.plan, index, has_stage_before, self.functions, self.connectors)?;
         let mut first = None;
         for (routing, node, code) in nodes {
             let at = self.code.len();

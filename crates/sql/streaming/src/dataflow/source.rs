@@ -10,10 +10,10 @@ use crate::data::cells::{Cells, load_row};
 use crate::data::{Row, SqlType, Value};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::clock;
-use crate::tables::{Batch, BatchReader};
 use arrow::array::{ArrayRef, AsArray};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::TimestampMillisecondType;
+use keystead_connectors::sql::source::{Batch, BatchReader, Source};
 use keystead_stream::engine::{Code, Kind, Output, Read, Reader, varint};
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub(super) struct Program {
     pub(super) steps: Vec<Step>,
 }
 
-pub(super) fn scan(source: crate::tables::Source, program: Program, reads_clock: bool) -> Code {
+pub(super) fn scan(source: Source, program: Program, reads_clock: bool) -> Code {
     let shared = Arc::new(program);
     Code::Source(Arc::new(move |split, checkpoint| {
         let (mut table, program) = ((source.open)(split, checkpoint)?, Program::clone(&shared));

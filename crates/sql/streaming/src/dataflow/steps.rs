@@ -8,7 +8,7 @@ use crate::data::json::write_object;
 use crate::data::{Column, Row, SqlType, Value, codec};
 use crate::expr::RowEvaluator;
 use crate::plan::Window;
-use crate::tables::KeyWriter;
+use keystead_connectors::sql::lookup::KeyWriter;
 use keystead_stream::engine::windows::Zone;
 use keystead_stream::engine::{Cancellation, Kind, MAX_EVENT_BYTES, Output};
 use keystead_stream::{Error, ErrorKind, Result, Timestamp};

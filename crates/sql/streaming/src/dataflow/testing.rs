@@ -1,27 +1,15 @@
-//! Runs plans in the engine's test harness.
+//! Reads the results of plans that run in the engine's test harness.
 
 #[cfg(test)]
 pub(crate) use super::bench::Bench;
 
-use super::{RESULT, build, decode_change};
+use super::{RESULT, decode_change};
 use crate::data::Row;
-use crate::functions::Functions;
 use crate::plan::{Op, Plan};
 use keystead_stream::Result;
 use keystead_stream::engine::Kind;
-use keystead_stream::testing::{Harness, Setup};
+use keystead_stream::testing::Harness;
 use serde_json::value::RawValue;
-
-/// The changes of a plan that ends in `Collect`, after all its input.
-pub fn run(plan: &Plan, functions: &Functions, setup: Setup) -> Result<Vec<(Kind, Row)>> {
-    let mut harness = start(plan, functions, setup)?;
-    harness.run_to_end()?;
-    take(&mut harness, plan)
-}
-
-pub fn start(plan: &Plan, functions: &Functions, setup: Setup) -> Result<Harness> {
-    setup.dataflow(build(plan, functions)?)
-}
 
 /// The changes since the last call.
 pub fn take(harness: &mut Harness, plan: &Plan) -> Result<Vec<(Kind, Row)>> {

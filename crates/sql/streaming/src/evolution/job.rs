@@ -4,7 +4,7 @@ use super::meaning::{Definition, Rows};
 use crate::dataflow::{Layout, Route, lay_out};
 use crate::functions::Functions;
 use crate::plan::{Node, Op, Plan};
-use crate::tables::Table;
+use crate::tables::{Connectors, Table};
 use keystead_stream::Result;
 use keystead_stream::engine::Graph;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +22,8 @@ pub(super) struct Job<'a> {
 }
 
 impl<'a> Job<'a> {
-    pub(super) fn new(plan: &'a Plan, functions: &Functions) -> Result<Self> {
-        let (dataflow, layout) = lay_out(plan, functions)?;
+    pub(super) fn new(plan: &'a Plan, functions: &Functions, connectors: Connectors) -> Result<Self> {
+        let (dataflow, layout) = lay_out(plan, functions, connectors)?;
         let mut feeds = vec![BTreeSet::new(); plan.nodes.len()];
         for (at, node) in plan.nodes.iter().enumerate().rev() {
             feeds[at].extend(matches!(node.op, Op::Insert(_)).then_some(at));

@@ -25,6 +25,7 @@ pub use report::{Fate, Report};
 
 use crate::functions::Functions;
 use crate::plan::Plan;
+use crate::tables::Connectors;
 use job::Job;
 use keystead_stream::engine::savepoint::{Mapping, Metadata};
 use keystead_stream::{Error, ErrorKind, Result};
@@ -67,6 +68,7 @@ struct Comparison<'a> {
     saved: &'a Metadata,
     options: Options,
     functions: &'a Functions,
+    connectors: Connectors,
     terms: Terms,
     old: Job<'a>,
     new: Job<'a>,
@@ -96,8 +98,9 @@ pub fn compare(
     new: &Plan,
     options: Options,
     functions: &Functions,
+    connectors: Connectors,
 ) -> Result<(Report, Option<Mapping>)> {
-    let (old, new) = (Job::new(old, functions)?, Job::new(new, functions)?);
+    let (old, new) = (Job::new(old, functions, connectors)?, Job::new(new, functions, connectors)?);
     if !old.graph.has_shape_of(&saved.graph) {
         let error = Error::new(ErrorKind::Invalid, "the savepoint's plan does not give the stages that it has");
         return Err(error.with_remedy("restore it with the release that wrote it"));
@@ -106,8 +109,9 @@ pub fn compare(
         saved,
         options,
         functions,
+        connectors,
         terms: Terms::default(),
-        targets: sinks::targets(&old, &new)?,
+        targets: sinks::targets(&old, &new, connectors)?,
         starts: BTreeMap::new(),
         misfits: BTreeMap::new(),
         dropped_calls: BTreeSet::new(),

@@ -6,7 +6,7 @@ use super::stages::Start;
 use super::terms::Id;
 use super::{Comparison, Fate, Output};
 use crate::plan::Op;
-use crate::tables::{Table, Writing, destination, rolls_files};
+use crate::tables::{Connectors, Table, Writing, destination};
 use keystead_stream::Result;
 use keystead_stream::engine::Role;
 use keystead_stream::engine::savepoint::{Item, Origin};
@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 const HIDDEN_ROWS: Item = Item::State(1);
 
 /// By insert of the new plan: the saved inserts into the same table, if there are any.
-pub(super) fn targets(old: &Job<'_>, new: &Job<'_>) -> Result<BTreeMap<usize, Vec<usize>>> {
+pub(super) fn targets(old: &Job<'_>, new: &Job<'_>, connectors: Connectors) -> Result<BTreeMap<usize, Vec<usize>>> {
     let mut targets: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (old, was) in old.inserts() {
         let is_renamed = new.inserts().all(|(_, table)| table.name != was.name);
         for (new, now) in new.inserts().filter(|(_, now)| now.connector() == was.connector()) {
-            let has_same_place = destination(was)?.0 == destination(now)?.0;
+            let has_same_place = destination(was, connectors)?.0 == destination(now, connectors)?.0;
             // A server or a directory may have moved with its content; a map cannot.
             let may_have_moved = was.name == now.name && now.connector() != "keystead";
             if may_have_moved || has_same_place && (is_renamed || was.name == now.name) {
@@ -113,6 +113,7 @@ impl Comparison<'_> {
     fn check_open_files(&mut self, old: &Insert<'_>, new: Option<&Insert<'_>>) {
         let place =
             |insert: &Insert<'_>| insert.table.options.get("path").map(|path| keystead_connectors::store::redact(path));
+        let rolls_files = |table| self.connectors.find(table).is_ok_and(|connector| connector.rolls_files(table));
         if rolls_files(old.table)
             && old.front.is_some_and(|front| self.is_stored(front, |item| matches!(item, Item::State(_))))
             && !new.is_some_and(|new| rolls_files(new.table) && place(new) == place(old))
@@ -163,7 +164,7 @@ impl Comparison<'_> {
     }
 
     fn continue_sink(&mut self, old: &Insert<'_>, new: &Insert<'_>) -> Result<()> {
-        let writing = destination(new.table)?.1;
+        let writing = destination(new.table, self.connectors)?.1;
         let is_rebuilt =
             self.new.routes_to(new.at).any(|route| !matches!(self.starts[&route.producer], Start::Kept(_)));
         let has_same_values = old.columns == new.columns && old.has_encoding_of(new);

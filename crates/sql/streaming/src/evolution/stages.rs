@@ -216,7 +216,8 @@ impl Comparison<'_> {
     pub(super) fn suggest_ignoring_filters(&mut self) {
         let Some(loss) = self.report.losses.first_mut().filter(|_| !self.options.ignores_filters) else { return };
         let options = Options { ignores_filters: true, ..self.options };
-        let compared = super::compare((self.saved, self.old.plan), self.new.plan, options, self.functions);
+        let compared =
+            super::compare((self.saved, self.old.plan), self.new.plan, options, self.functions, self.connectors);
         if compared.is_ok_and(|(report, _)| report.losses.is_empty() && report.errors.is_empty()) {
             *loss += &format!(" (SET '{IGNORE_FILTERS}' = 'true' keeps the state, and filters only later rows)");
         }

@@ -172,7 +172,6 @@ fn try_build(plan: &Plan, at: usize, functions: &Functions) -> Result<Option<Bui
         Op::Retime { column, lag_ms } => times::build(times::Times::Retime(*column, *lag_ms), &input()?),
         Op::Join(_) => join::build(plan, at, functions),
         Op::Match(_) => pattern::build(plan, at, functions),
-        Op::Normalize(_) => crate::tables::normalize(plan, at),
         op if op.runs_in_workers() => {
             match functions.workers()?.clone().operators().downcast::<Arc<dyn WorkerOperators>>() {
                 Ok(workers) => workers.operator(plan, at, &functions.refusing_calls(false)),

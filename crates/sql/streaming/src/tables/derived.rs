@@ -1,19 +1,17 @@
 //! The columns of a table that declares none, from the schema of its format.
 
-use super::Table;
-use super::connectors::{self, filesystem};
-use super::formats::schemas::{self, Schema, in_table};
+use super::{Connectors, Table};
 use crate::data::Column;
+use keystead_formats::sql::schemas::{self, Schema, in_table};
 use keystead_stream::Result;
 
 /// The columns that a table's options imply; `None` if its format has no schema. Blocks.
-pub fn columns(table: &Table) -> Result<Option<Vec<Column>>> {
+pub fn columns(table: &Table, connectors: Connectors) -> Result<Option<Vec<Column>>> {
     if !schemas::names(table).contains(&table.value_format()) {
         return Ok(None);
     }
-    connectors::find(table)?;
-    if table.connector() == "filesystem" {
-        return filesystem::avro::columns(table).map(Some);
+    if let Some(columns) = connectors.find(table)?.stored_columns(table)? {
+        return Ok(Some(columns));
     }
     let mut columns = of_format(table, if table.option("format").is_some() { "" } else { "value." })?;
     if table.choice("value.fields-include", &["ALL", "EXCEPT_KEY"])? == Some("EXCEPT_KEY") {

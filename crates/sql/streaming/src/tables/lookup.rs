@@ -1,43 +1,37 @@
 //! The lookup join: each row is joined with the rows that a table has for its key at that moment.
 
-use super::connectors;
+use super::Connectors;
 use super::normalize::Encoded;
-use super::options::printable;
 use super::secrets::{self, Resolver};
 use crate::data::{Row, SqlType, Value};
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::Functions;
 use crate::operators::{Built, Change, Changes, RowOperator};
 use crate::plan::{self, Op, Plan};
+use keystead_connectors::sql::lookup::{Find, KeyWriter, Lookup};
+use keystead_connectors::sql::options::printable;
 use keystead_stream::engine::{Cache, Context, Kind, StateId};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Appends the key by which an input row is routed and looked up.
-pub(crate) type KeyWriter = Arc<dyn Fn(&[Value], &mut Vec<u8>) + Send + Sync>;
-/// Finds the rows with a key, each with the table's physical columns. It may find more than match.
-pub(super) type Find = Arc<dyn Fn(&[u8], &Context<'_>) -> Result<Vec<Row>> + Send + Sync>;
-
-/// How a connector looks rows up.
-pub(super) struct Lookup {
-    pub(super) key: KeyWriter,
-    pub(super) find: Find,
-    /// Whether text in a key matches by the rules of the other side, which may ignore padding or case.
-    pub(super) compares_text: bool,
-}
-
 /// The operator for the `LookupJoin` at `node`, and the key of its input.
-pub(crate) fn lookup(plan: &Plan, node: usize, functions: &Functions) -> Result<(Built, KeyWriter)> {
+pub(crate) fn lookup(
+    plan: &Plan,
+    node: usize,
+    functions: &Functions,
+    connectors: Connectors,
+) -> Result<(Built, KeyWriter)> {
     let node = &plan.nodes[node];
     let Op::LookupJoin(join) = &node.op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node is not a lookup join"));
     };
     check_sent(join, plan.nodes[node.inputs[0]].columns.len())?;
     let outline = Resolver::placeholders(&join.table);
-    let Lookup { key, mut find, compares_text } = connectors::find(&outline)?.lookup(&outline, &join.keys)?;
+    let connector = connectors.find(&outline)?;
+    let Lookup { key, mut find, compares_text } = connector.lookup(&outline, &join.keys)?;
     if secrets::has_any(&join.table) {
-        find = secrets::find(&join.table, join.keys.clone(), functions)?;
+        find = secrets::find(connector, &join.table, join.keys.clone(), functions)?;
     }
     let types: Vec<SqlType> = node.columns.iter().map(|column| column.ty.clone()).collect();
     let spec = Arc::new(Spec {

@@ -1,20 +1,18 @@
 //! The options of a *managed* table: one that was created without a connector, and owns its map.
 
 use super::Table;
-use super::options::IDLE_TIMEOUT;
+use keystead_connectors::sql::options::IDLE_TIMEOUT;
 use keystead_stream::Result;
 use keystead_stream::engine::Follow;
+
+pub use keystead_connectors::sql::options::{DEFAULT, ZONED};
 
 pub const MANAGED: &str = "managed";
 /// `false` for `PRIMARY KEY ... NOT ENFORCED`.
 pub const KEY_ENFORCED: &str = "key.enforced";
-/// Followed by a column's name. Its value is an expression, or [`SERIAL`].
-pub const DEFAULT: &str = "default.";
 pub const SERIAL: &str = "SERIAL";
 /// Followed by a column's name. Its value is the most characters that the column takes.
 pub const LENGTH: &str = "length.";
-/// Followed by a column's name. `true` for a `TIMESTAMP_LTZ`, or the mask of a type that has some. Any table may have it.
-pub const ZONED: &str = "zoned.";
 /// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
 pub const SINGLE_ROW: &str = "sink.single-row";
 /// The key of that row.

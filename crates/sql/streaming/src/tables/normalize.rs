@@ -1,6 +1,6 @@
 //! Turns upserts and deletes by key into a changelog, in which every retraction has the whole old row.
 
-use super::changelog;
+use super::{Connectors, changelog};
 use crate::data::{Row, codec};
 use crate::operators::{Built, Change, Changes, Replay, RowOperator};
 use crate::plan::{Op, Plan};
@@ -9,12 +9,12 @@ use keystead_stream::{Error, ErrorKind, Result};
 use std::sync::Arc;
 
 /// The operator for the `Normalize` at `node`.
-pub(crate) fn normalize(plan: &Plan, node: usize) -> Result<Built> {
+pub(crate) fn normalize(plan: &Plan, node: usize, connectors: Connectors) -> Result<Built> {
     let Op::Normalize(keys) = &plan.nodes[node].op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node does not normalize"));
     };
     if let Some(scan) = changelog::marked_input(plan, &plan.nodes[node]) {
-        return changelog::build(plan, node, scan, keys);
+        return changelog::build(plan, node, scan, keys, connectors);
     }
     Ok(Built {
         keys: vec![keys.clone()],

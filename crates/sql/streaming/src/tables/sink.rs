@@ -1,70 +1,30 @@
-//! The writing side of a connector, and the nodes that end a dataflow in it.
+//! The nodes that end a dataflow in a connector.
 //!
 //! Rows are encoded where they are produced, so one that cannot be written follows the error policy.
 
 use super::secrets::{self, Resolver};
 use super::upserts::{self, Duplicates, Materializer};
-use super::{Table, connectors, writers};
+use super::{Connectors, Table, connectors, writers};
 use crate::data::Value;
 use crate::expr::Expr;
 use crate::functions::Functions;
 use crate::plan::{Op, Plan};
+use keystead_connectors::sql::sink::{Encode, End, Front, Mode, Target};
 use keystead_stream::engine::{
-    Code, Context, Kind, MapCodec, Node, Operator, Output, Publisher, Record, Role, Routing, StateSpec, StateView,
+    Code, Context, Kind, Node, Operator, Output, Record, Role, Routing, StateSpec, StateView,
 };
 use keystead_stream::{Error, ErrorKind, KeyFormat, Result, Timestamp};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Emits one change, given as the row before and after it, on a port.
 pub(crate) type Emit =
     Arc<dyn Fn(&mut Output, usize, Timestamp, Option<&[Value]>, Option<&[Value]>) -> Result<()> + Send + Sync>;
-/// Appends the bytes of a row, or of its key.
-pub type Encode = Box<dyn Fn(&[Value], &mut Vec<u8>) -> Result<()> + Send + Sync>;
 
 /// What `dataflow` needs to end in a table.
 pub(crate) struct Sink {
     /// A chain of nodes, each with the routing of the edge into it. Without any, the rows are discarded.
     pub(crate) nodes: Vec<(Routing, Node, Code)>,
     pub(crate) emit: Emit,
-}
-
-/// How a connector writes a table.
-pub(super) struct Target {
-    /// One line for the printed plan, without secrets.
-    pub(super) label: String,
-    pub(super) mode: Mode,
-    /// Makes a record's payload. Equal rows must give equal bytes.
-    pub(super) encode: Encode,
-    pub(super) end: End,
-}
-
-/// Which records the end of the chain gets.
-pub(super) enum Mode {
-    /// The changes as they are.
-    Changes,
-    /// An `Insert` for each new version of a key's row, and a `Delete` when it has none. All records of one key pass
-    /// through one partition, in order.
-    Upserts(Encode),
-    /// As `Upserts`, with a key that is made up for each row.
-    Multiset,
-    /// What a stage of the connector's own makes of the changes.
-    Staged(Front),
-}
-
-/// A keyed stage in front of a sink.
-pub(super) struct Front {
-    pub(super) label: &'static str,
-    /// Finds the key in a payload.
-    pub(super) key: fn(&[u8]) -> &[u8],
-    pub(super) states: &'static [(&'static str, &'static str)],
-    pub(super) create: Arc<dyn Fn() -> Box<dyn Operator> + Send + Sync>,
-}
-
-pub(super) enum End {
-    Discard,
-    Map { map: String, key: KeyFormat, codec: MapCodec },
-    Publish { publisher: Arc<dyn Publisher>, linger: Duration },
 }
 
 /// How a table finds the row that a change retracts.
@@ -80,8 +40,8 @@ pub(crate) enum Writing {
 }
 
 /// Where a table is written, as text without secrets, and how.
-pub(crate) fn destination(table: &Table) -> Result<(String, Writing)> {
-    let Target { label, mode, .. } = connectors::find(table)?.target(&Resolver::placeholders(table))?;
+pub(crate) fn destination(table: &Table, connectors: Connectors) -> Result<(String, Writing)> {
+    let Target { label, mode, .. } = connectors.find(table)?.target(&Resolver::placeholders(table))?;
     let writing = match mode {
         _ if matches!(table.connector(), "print" | "blackhole") => Writing::Nothing,
         Mode::Upserts(_) => Writing::ByKey,
@@ -92,11 +52,17 @@ pub(crate) fn destination(table: &Table) -> Result<(String, Writing)> {
 }
 
 /// The end of the dataflow for the `Insert` at `node`. `from_stage` says that a single stage produces its input.
-pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool, functions: &Functions) -> Result<Sink> {
+pub(crate) fn sink(
+    plan: &Plan,
+    node: usize,
+    from_stage: bool,
+    functions: &Functions,
+    connectors: Connectors,
+) -> Result<Sink> {
     let Op::Insert(table) = &plan.nodes[node].op else {
         return Err(Error::new(ErrorKind::Fatal, "the plan's node is not an insert"));
     };
-    let connector = connectors::find(table)?;
+    let connector = connectors.find(table)?;
     connectors::check_writable(table, &connector.metadata())?;
     let Target { label, mode, encode, end } = connector.target(&Resolver::placeholders(table))?;
     let (role, code, routing) = match end {
@@ -104,7 +70,7 @@ pub(crate) fn sink(plan: &Plan, node: usize, from_stage: bool, functions: &Funct
         End::Map { map, key, codec } => (Role::MapSink { map, key, codec }, Code::BuiltIn, Routing::Keyed),
         End::Publish { mut publisher, linger } => {
             if secrets::has_any(table) {
-                publisher = secrets::publisher(table, publisher, functions)?;
+                publisher = secrets::publisher(connector, table, publisher, functions)?;
             }
             (Role::Sink { linger_ms: linger.as_millis() as u64 }, Code::Sink(publisher), Routing::Forward)
         }

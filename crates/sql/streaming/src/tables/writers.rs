@@ -1,7 +1,7 @@
 //! Gives each insert into a map without a primary key an id. The id ends the keys of its rows, so that equal rows of
 //! other inserts have other keys. A saved insert without an id continues without one.
 
-use super::Table;
+use super::{Connectors, Table};
 use crate::dataflow::lay_out;
 use crate::evolution::{self, Options};
 use crate::functions::Functions;
@@ -79,13 +79,15 @@ impl Writers {
         (metadata, saved): (&Metadata, &Plan),
         options: Options,
         functions: &Functions,
+        connectors: Connectors,
     ) -> Result<()> {
         let writers = Vec::from_iter(all(&plan.nodes));
         if writers.is_empty() || plan.nodes == saved.nodes {
             return Ok(());
         }
-        let (_, mapping) = evolution::compare((metadata, saved), plan, options, functions)?;
-        let (old, new) = (lay_out(saved, functions)?.1.places, lay_out(plan, functions)?.1.places);
+        let (_, mapping) = evolution::compare((metadata, saved), plan, options, functions, connectors)?;
+        let old = lay_out(saved, functions, connectors)?.1.places;
+        let new = lay_out(plan, functions, connectors)?.1.places;
         for Writer { node, .. } in writers {
             let sink = new[&node].end - 1;
             let origin = mapping.as_ref().map_or(Some(sink), |it| it.nodes[sink].as_ref().map(|origin| origin.node));

@@ -6,7 +6,7 @@ mod tests;
 mod text;
 
 use crate::bad;
-use keystead_connectors::text::csv::{Dialect, Splitter};
+use keystead_formats::csv::{Dialect, Splitter};
 use keystead_sql_streaming::data::{Column, Row};
 use keystead_sql_streaming::tables::Table;
 use keystead_stream::{Error, ErrorKind, Result};

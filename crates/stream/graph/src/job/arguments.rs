@@ -1,7 +1,7 @@
 //! The arguments of the kind `graph-algorithm`, and which of them each algorithm takes.
 
 use super::Id;
-use keystead_connectors::FileOptions;
+use keystead_files::FileOptions;
 use keystead_stream::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;

@@ -4,7 +4,7 @@ use super::arguments::{Arguments, Input};
 use super::id::Cell;
 use super::{EDGES, Id, PushedEdge};
 use crate::Edge;
-use keystead_connectors::Files;
+use keystead_files::Files;
 use keystead_stream::{Data, Error, Pipeline, Result, Stream};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -1,7 +1,8 @@
 //! The kind `demo`, which `keystead demo` launches: each customer's total over the past week, at every sale.
 
 use super::rolling_total::AnyOrder;
-use keystead_connectors::{Decimal, FileOptions, Files};
+use keystead_connectors::Decimal;
+use keystead_files::{FileOptions, Files};
 use keystead_stream::{
     Error, ErrorKind, ErrorPolicy, Next, Pipeline, Progress, Result, Source, SplitReader, Subscription, Timestamp, sum,
 };

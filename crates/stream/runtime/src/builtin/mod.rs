@@ -8,7 +8,7 @@ pub mod sample;
 mod tally;
 mod word_count;
 
-use keystead_connectors::FileOptions;
+use keystead_files::FileOptions;
 use keystead_stream::engine::Factory;
 use keystead_stream::{Error, Result, factory};
 use std::path::Path;

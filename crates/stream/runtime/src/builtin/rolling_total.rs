@@ -1,7 +1,8 @@
 //! The kind `rolling-total`: for each row of some files, its key's total over the span that ends at the row.
 
 use keystead_base::config::parse_duration;
-use keystead_connectors::{Decimal, FileOptions, Files, ToFiles};
+use keystead_connectors::Decimal;
+use keystead_files::{FileOptions, Files, ToFiles};
 use keystead_stream::{
     Aggregate, Disorder, Error, ErrorPolicy, MapCodec, Pipeline, Result, Timestamp, ToMap, WatermarkGenerator,
 };

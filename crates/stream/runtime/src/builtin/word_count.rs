@@ -1,6 +1,6 @@
 //! The kind `word-count`: how often each word occurs in some text files.
 
-use keystead_connectors::{FileFormat, FileOptions, Files};
+use keystead_files::{FileFormat, FileOptions, Files};
 use keystead_stream::{ErrorPolicy, MapCodec, Pipeline, ToMap, count};
 use serde::Deserialize;
 use std::path::PathBuf;

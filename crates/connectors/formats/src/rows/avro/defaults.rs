@@ -3,7 +3,7 @@
 use crate::avro::binary::{MAX_DEPTH, put_bytes, put_long};
 use crate::avro::schema::{Field, Id, Node, Schema, malformed};
 use crate::rows::Expansion;
-use keystead_connectors::connector_support::quoted;
+use keystead_connectors::errors::quoted;
 use keystead_stream::Result;
 use serde_json::Value as Json;
 

@@ -63,7 +63,7 @@ fn uses_event_time(op: &Op) -> bool {
     match op {
         Op::AssignWindows(_) | Op::WindowGroup(_) | Op::SortByTime(_) | Op::Watermark => true,
         Op::Over(over) => !over.by_arrival,
-        Op::Insert(table) => keystead_sql_streaming::tables::commits_by_watermark(table),
+        Op::Insert(table) => keystead_files::sql::commits_by_watermark(table),
         Op::Match(spec) => !spec.by_arrival,
         Op::Process(spec) => spec.has_event_time,
         Op::Rank(rank) => rank.window.is_some() || matches!(rank.order, RankOrder::FirstByTime | RankOrder::LastByTime),

@@ -3,7 +3,8 @@
 use crate::data::Column;
 use crate::session::{Error, Result, Session, access};
 use crate::syntax::{ColumnKind, Create, Definition, MAX_COLUMNS, Name};
-use crate::tables::{Table, derived};
+use crate::tables::{CONNECTORS, Table};
+use keystead_sql_streaming::tables::derived;
 
 impl Session {
     pub(in crate::session) async fn with_derived_columns(&self, mut create: Create) -> Result<Create> {
@@ -15,7 +16,8 @@ impl Session {
             return Ok(create);
         }
         self.check_administrator()?;
-        let columns = self.blocking(move |resolver| resolver.once(&table, derived::columns)).await?.unwrap_or_default();
+        let derive = |table: &Table| derived::columns(table, CONNECTORS);
+        let columns = self.blocking(move |resolver| resolver.once(&table, derive)).await?.unwrap_or_default();
         if columns.len() + syntax.columns.len() > MAX_COLUMNS {
             return Err(Error::invalid(format!("a table has at most {MAX_COLUMNS} columns"), "declare those you need"));
         }

@@ -2,6 +2,7 @@
 
 use super::{Job, plan};
 use crate::functions::Functions;
+use crate::tables::CONNECTORS;
 use keystead_sql_streaming::evolution::{self, Fate, Options, Output};
 use keystead_stream::engine::savepoint::Channel;
 
@@ -162,7 +163,8 @@ fn rows_that_keep_a_columns_old_meaning_are_reported() {
     let mut job = Job::start(&inserts(&[&variant(template, 0)]));
     let (saved, _) = job.read(CUT).harness.savepoint().unwrap();
     let new = plan(&inserts(&[&variant(template, 1)]), None);
-    let (report, _) = evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default()).unwrap();
+    let (report, _) =
+        evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default(), CONNECTORS).unwrap();
     assert_eq!(report.check(false), Ok(()));
     assert!(report.states.contains(&(Fate::Changed, "the earlier rows of o keep their old value of a".to_owned())));
 }
@@ -345,7 +347,8 @@ fn rows_in_flight_stop_only_a_change_of_their_layout() {
         saved.parts[0].channels.push(Channel { edge, sender: 0, receiver: 0, end: 1 });
         let new = plan(&inserts(&[&variant(template, 1)]), None);
         let (report, _) =
-            evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default()).unwrap();
+            evolution::compare((&saved, &job.plan), &new, Options::default(), &Functions::default(), CONNECTORS)
+                .unwrap();
         assert_eq!(report.check(true).is_err_and(|it| it.remedy().contains("STOP JOB")), needs_drain, "{template}");
     }
 }

@@ -11,6 +11,7 @@ use crate::functions::Functions;
 use crate::plan::{Op, Plan};
 use crate::planner::{self, Settings};
 use crate::syntax::{self, ObjectKind, Statement};
+use crate::tables::CONNECTORS;
 use keystead_sql_streaming::evolution::{self, Options};
 use keystead_stream::Result;
 use keystead_stream::testing::{Harness, Setup};
@@ -89,7 +90,8 @@ impl Job {
         let old = self.plan.clone();
         let (mut dataflow, new) = (dataflow::build(&plan, &Functions::default())?, plan.clone());
         dataflow.set_mapper(Arc::new(move |saved, may_drop| {
-            let (report, mapping) = evolution::compare((saved, &old), &new, options, &Functions::default())?;
+            let (report, mapping) =
+                evolution::compare((saved, &old), &new, options, &Functions::default(), CONNECTORS)?;
             report.check(may_drop).map(|()| mapping)
         }));
         Ok(Job { harness: self.harness.continue_with(dataflow, Setup::restoring().partitions(3), may_drop)?, plan })

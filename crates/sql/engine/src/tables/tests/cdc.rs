@@ -179,12 +179,12 @@ fn a_declared_key_must_be_that_of_postgres() {
         ("id INT, n INT", "declare its PRIMARY KEY"),
         ("id INT PRIMARY KEY NOT ENFORCED, m INT", "has no column"),
     ] {
-        let error = crate::tables::probe(&plan(&(db.table("t", columns) + "SELECT * FROM t")).unwrap()).unwrap_err();
+        let error = probe(&plan(&(db.table("t", columns) + "SELECT * FROM t")).unwrap()).unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
     }
     db.run("ALTER TABLE t DROP CONSTRAINT t_pkey, REPLICA IDENTITY FULL");
     let plan = plan(&(db.table("t", "id INT PRIMARY KEY NOT ENFORCED") + "SELECT * FROM t")).unwrap();
-    assert!(crate::tables::probe(&plan).unwrap_err().cause().contains("has no key in PostgreSQL"));
+    assert!(probe(&plan).unwrap_err().cause().contains("has no key in PostgreSQL"));
 }
 
 #[test]

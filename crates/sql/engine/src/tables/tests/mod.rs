@@ -14,6 +14,7 @@ mod maps;
 mod mysql;
 mod rolling;
 mod schemas;
+mod secrets;
 mod servers;
 mod writers;
 
@@ -31,6 +32,11 @@ use keystead_stream::testing::{Harness, Setup};
 /// The plan of a script's last statement.
 fn plan(script: &str) -> Result<Plan> {
     plan_with(script, Settings::default())
+}
+
+/// Contacts the tables of a plan that has no secrets.
+fn probe(plan: &Plan) -> Result<()> {
+    super::probe(plan, &super::secrets::Resolver::of(&Functions::new()))
 }
 
 fn plan_with(script: &str, mut settings: Settings) -> Result<Plan> {

@@ -81,7 +81,7 @@ fn a_join_of_captured_tables_is_upserted() {
             db.jdbc("copy", "city STRING PRIMARY KEY NOT ENFORCED, n BIGINT, cents BIGINT"),
         ];
         let plan = plan(&format!("{} INSERT INTO copy {QUERY}", tables.concat())).unwrap();
-        crate::tables::probe(&plan).unwrap();
+        probe(&plan).unwrap();
         let mut job = start(&plan, Setup::batched().partitions(3)).unwrap();
         for statements in [
             "",

@@ -3,6 +3,7 @@
 use super::{plan, query_in, start};
 use crate::dataflow;
 use crate::functions::Functions;
+use crate::tables::CONNECTORS;
 use keystead_connectors::store::Store;
 use keystead_sql_streaming::evolution;
 use keystead_stream::testing::{Harness, Setup};
@@ -93,7 +94,8 @@ fn a_changed_job_closes_the_files_of_its_savepoint() {
         let (old, new) = (insert(&dir, old, "0"), insert(&dir, new, "0"));
         let mut dataflow = dataflow::build(&new, &Functions::new())?;
         dataflow.set_mapper(Arc::new(move |saved, may_drop| {
-            let (report, mapping) = evolution::compare((saved, &old), &new, Default::default(), &Functions::new())?;
+            let (report, mapping) =
+                evolution::compare((saved, &old), &new, Default::default(), &Functions::new(), CONNECTORS)?;
             report.check(may_drop).map(|()| mapping)
         }));
         job.continue_with(dataflow, Setup::restoring().partitions(2), false)

@@ -3,7 +3,8 @@
 use super::servers::server;
 use super::{insert, plan, query, result, start};
 use crate::plan::Plan;
-use crate::tables::{Table, derived, values};
+use crate::tables::{CONNECTORS, Table, values};
+use keystead_sql_streaming::tables::derived;
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, ErrorPolicy};
 use std::process::Command;
@@ -27,7 +28,8 @@ fn clients(arguments: &[&str]) -> Vec<String> {
 /// The columns that options imply, as SQL.
 fn derive(options: &[(&str, &str)]) -> String {
     let options = options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    let columns = derived::columns(&Table { options, ..values("t", Vec::new(), Vec::new()) }).unwrap().unwrap();
+    let columns =
+        derived::columns(&Table { options, ..values("t", Vec::new(), Vec::new()) }, CONNECTORS).unwrap().unwrap();
     Vec::from_iter(columns.iter().map(|it| format!("`{}` {}", it.name, it.ty))).join(", ")
 }
 

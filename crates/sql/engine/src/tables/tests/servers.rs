@@ -105,7 +105,7 @@ fn postgres_gets_the_changes_of_different_keys_in_order_and_its_refusals_are_dea
 pub(super) mod kafka {
     use super::super::{plan, result, start};
     use super::*;
-    use keystead_connectors::kafka::{Kafka, KafkaWriter};
+    use keystead_kafka::{Kafka, KafkaWriter};
     use keystead_stream::testing::Harness;
     use std::time::{Duration, Instant};
 

@@ -5,6 +5,7 @@ use crate::dataflow;
 use crate::functions::Functions;
 use crate::plan::{Op, Plan};
 use crate::planner::Settings;
+use crate::tables::CONNECTORS;
 use keystead_sql_streaming::evolution::{self, Options};
 use keystead_stream::testing::{Harness, Setup};
 use serde_json::Value as Json;
@@ -68,10 +69,14 @@ fn deletes_find_their_rows_after_inserts_are_added_or_reordered() {
         let (metadata, mut settings) = (harness.savepoint().unwrap().0, seeded(2));
         settings.follow(&saved);
         let mut plan = plan_with(&script(&["b", "a"]), settings.clone()).unwrap();
-        settings.writers.match_state(&mut plan, (&metadata, &saved), Options::default(), &functions).unwrap();
+        settings
+            .writers
+            .match_state(&mut plan, (&metadata, &saved), Options::default(), &functions, CONNECTORS)
+            .unwrap();
         let mut dataflow = dataflow::build(&plan, &functions).unwrap();
         dataflow.set_mapper(Arc::new(move |metadata, may_drop| {
-            let (report, mapping) = evolution::compare((metadata, &saved), &plan, Options::default(), &functions)?;
+            let (report, mapping) =
+                evolution::compare((metadata, &saved), &plan, Options::default(), &functions, CONNECTORS)?;
             report.check(may_drop).map(|()| mapping)
         }));
         let mut harness = harness.continue_with(dataflow, Setup::batched(), false).unwrap();

@@ -10,9 +10,9 @@ use crate::data::{Row, SqlType, Value, codec};
 use crate::operators::state::{damaged, take_signed};
 use crate::operators::{Built, Change, Changes, Replay, RowOperator};
 use crate::plan::Scan;
-use crate::tables::formats::{bad, in_column};
 use crate::tables::normalize::Encoded;
 use bytes::Bytes;
+use keystead_formats::sql::{bad, in_column};
 use keystead_stream::engine::{
     Budget, Context, Kind, OrderedScan, OrderedState, Scope, StateCodec, StateId, Timer, varint,
 };

@@ -6,7 +6,7 @@
 use super::{Shape, is_blank, unavailable};
 use crate::data::codec;
 use crate::operators::{Change, Changes, RowOperator};
-use crate::tables::formats::bad;
+use keystead_formats::sql::bad;
 use keystead_stream::Result;
 use keystead_stream::engine::{Cache, Context, Kind, StateId};
 use xxhash_rust::xxh3::xxh3_128;

@@ -9,25 +9,19 @@ mod keyed;
 mod keyless;
 mod unavailable;
 
-use super::Table;
-use super::formats::binlog;
+pub use keystead_connectors::sql::changelog::is_marked;
+
+use super::{Connectors, Table};
 use crate::data::{Column, SqlType, Value};
 use crate::operators::{Built, Change};
 use crate::plan::{JoinKind, Node, Op, Plan, Scan};
+use keystead_connectors::sql::changelog::{MARK, TOMBSTONE, UNFIT, UNUSED};
+use keystead_formats::sql::binlog;
+use keystead_formats::sql::metadata::is_of_format;
 use keystead_stream::Result;
 use keystead_stream::engine::Context;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The option that marks a scan's table. It is stored with plans, and no statement can set it.
-const MARK: &str = "scan.changelog.normalized";
-/// The indexes of the columns that a marked scan reads only to identify rows.
-const UNUSED: &str = "scan.changelog.unused-columns";
-/// The metadata that a marked Kafka table gains: whether the row is from a message without a value.
-pub(super) const TOMBSTONE: &str = "$tombstone";
-/// The metadata with the text of those unused values that do not fit their types, or `NULL`. The format sets it. Their
-/// own columns are `NULL`, so this tells such rows apart.
-pub(super) const UNFIT: &str = "$unfit";
 
 /// Whether a table's messages are captured change events.
 pub fn is_captured(table: &Table) -> bool {
@@ -48,7 +42,7 @@ pub(super) fn is_binlog(table: &Table) -> bool {
 #[doc(hidden)]
 pub fn warning(op: &Op) -> Option<String> {
     let Op::Scan(Scan { table, read, .. }) = op else { return None };
-    let varies = |key: &str| table.is_of_format(key) && (key.ends_with("timestamp") || key.ends_with("properties"));
+    let varies = |key: &str| is_of_format(table, key) && (key.ends_with("timestamp") || key.ends_with("properties"));
     let at = read.iter().find(|at| table.primary_key.is_empty() && table.metadata_key(**at).is_some_and(varies))?;
     let (name, column) = (&table.name, &table.columns[*at].name);
     Some(format!(
@@ -87,17 +81,6 @@ pub fn unmark(table: &mut Table) {
     while is_marked && table.metadata.pop_if(|(key, _)| key.starts_with('$')).is_some() {
         table.columns.pop();
     }
-}
-
-/// Whether a scan of this table was marked.
-pub fn is_marked(table: &Table) -> bool {
-    table.option(MARK).is_some()
-}
-
-/// The names of the columns whose values no query uses, and which therefore need not fit their types.
-pub(super) fn unused_columns(table: &Table) -> Vec<String> {
-    let name = |at: &str| Some(table.columns.get(at.parse::<usize>().ok()?)?.name.clone());
-    table.option(UNUSED).into_iter().flat_map(|list| list.split(',')).filter_map(name).collect()
 }
 
 /// A scan's options, without those that depend on the query.
@@ -190,7 +173,7 @@ fn is_blank(value: &Value) -> bool {
 }
 
 /// The operator for the `Normalize` at `node`, behind a marked scan whose output starts with the columns that it reads.
-pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Result<Built> {
+pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize], connectors: Connectors) -> Result<Built> {
     let metadata = |at: &usize| scan.table.metadata_key(scan.read[*at]);
     let (used, key_suffices) = consumers(plan, node, keys);
     let shape = Shape {
@@ -202,7 +185,7 @@ pub(super) fn build(plan: &Plan, node: usize, scan: &Scan, keys: &[usize]) -> Re
         used,
         key_suffices,
         has_whole_rows: is_binlog(&scan.table),
-        has_one_split: is_direct(&scan.table) || super::source(scan, &Default::default())?.splits == 1,
+        has_one_split: is_direct(&scan.table) || super::source(scan, &Default::default(), connectors)?.splits == 1,
     };
     if is_direct(&scan.table) {
         return Ok(direct::build(direct::Layout::of(scan)?, shape));

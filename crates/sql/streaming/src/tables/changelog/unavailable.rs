@@ -1,7 +1,7 @@
 //! Debezium's placeholder for a large value that an update has not changed, such as one in PostgreSQL's TOAST.
 
 use crate::data::{Column, Row, Value};
-use crate::tables::formats::{bad, in_column};
+use keystead_formats::sql::{bad, in_column};
 use keystead_stream::Result;
 
 const TEXT: &str = "__debezium_unavailable_value";

@@ -1,8 +1,8 @@
 //! The connector `blackhole`, which discards what is written.
 
-use super::Connector;
-use crate::tables::sink::{End, Mode, Target};
 use crate::tables::{Capabilities, Table};
+use keystead_connectors::sql::Connector;
+use keystead_connectors::sql::sink::{End, Mode, Target};
 use keystead_stream::Result;
 
 pub(super) struct Blackhole;

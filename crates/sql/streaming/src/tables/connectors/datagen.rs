@@ -1,11 +1,11 @@
 //! The connector `datagen`. Each value follows from its column and its row's number, so a replay repeats it.
 
-use super::{Connector, names};
 use crate::data::{Column, SqlType, Value, multiset};
-use crate::tables::formats::columns::Columns;
-use crate::tables::formats::scalar;
-use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source};
 use crate::tables::{Capabilities, Table};
+use keystead_connectors::sql::source::{BATCH_ROWS, Batch, BatchReader, Source};
+use keystead_connectors::sql::{Connector, names};
+use keystead_formats::sql::columns::Columns;
+use keystead_formats::sql::scalar;
 use keystead_stream::engine::Kind;
 use keystead_stream::{Error, ErrorKind, Next, Progress, Result, Timestamp};
 use keystead_util::{SplitMix, mix};

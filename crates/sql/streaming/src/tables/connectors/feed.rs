@@ -1,7 +1,7 @@
 //! The connector of the rows that a batch query pushes to the pipeline of its `INSERT`. No statement can name it.
 
-use super::Connector;
 use crate::tables::{Capabilities, Table};
+use keystead_connectors::sql::Connector;
 use keystead_stream::Result;
 
 /// Its name.

@@ -1,13 +1,13 @@
 //! The connector `keystead`: a map of the grid as a stream, an upsert sink and a lookup table.
 
-use super::{Connector, names};
 use crate::data::{Column, Row, SqlType, Value};
-use crate::tables::formats::json::{Style, read_json};
-use crate::tables::formats::{Field, bad, in_column, json_writer, located, msgpack, scalar};
-use crate::tables::lookup::Lookup;
-use crate::tables::options::printable;
-use crate::tables::sink::{Encode, End, Mode, Target};
 use crate::tables::{Capabilities, Table, managed};
+use keystead_connectors::sql::lookup::Lookup;
+use keystead_connectors::sql::options::printable;
+use keystead_connectors::sql::sink::{Encode, End, Mode, Target};
+use keystead_connectors::sql::{Connector, names};
+use keystead_formats::sql::json::{Style, read_json};
+use keystead_formats::sql::{Field, bad, in_column, json_writer, located, msgpack, scalar};
 use keystead_stream::{Error, Key, KeyFormat, MapCodec, Result};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;

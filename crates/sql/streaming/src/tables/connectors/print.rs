@@ -1,10 +1,10 @@
 //! The connector `print`, which writes changes such as `+I[1, text]` to the output of the peer that produces them.
 
-use super::{Connector, names};
 use crate::data::{Value, text};
-use crate::tables::options::printable;
-use crate::tables::sink::{End, Mode, Target};
 use crate::tables::{Capabilities, Table};
+use keystead_connectors::sql::options::printable;
+use keystead_connectors::sql::sink::{End, Mode, Target};
+use keystead_connectors::sql::{Connector, names};
 use keystead_stream::engine::{Publisher, Record};
 use keystead_stream::{BatchId, Error, ErrorKind, Result};
 use std::io::{self, Write};

@@ -1,11 +1,11 @@
 //! The connector `values`, for tests: its rows and their change kinds are in its options.
 
-use super::{Connector, names};
 use crate::data::{Column, Row, Value};
-use crate::tables::formats::columns::Columns;
-use crate::tables::formats::scalar;
-use crate::tables::source::{BATCH_ROWS, Batch, BatchReader, Source};
 use crate::tables::{Capabilities, Table};
+use keystead_connectors::sql::source::{BATCH_ROWS, Batch, BatchReader, Source};
+use keystead_connectors::sql::{Connector, names};
+use keystead_formats::sql::columns::Columns;
+use keystead_formats::sql::scalar;
 use keystead_stream::engine::Kind;
 use keystead_stream::{Next, Result, Timestamp};
 use std::sync::Arc;

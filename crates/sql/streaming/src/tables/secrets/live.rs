@@ -4,18 +4,23 @@
 
 use super::Resolver;
 use crate::functions::Functions;
-use crate::tables::lookup::Find;
-use crate::tables::sink::End;
-use crate::tables::source::{Batch, BatchReader, Open, Prepare, Prepared};
-use crate::tables::{Table, connectors};
-use keystead_secrets::{Built, Rotating, hide};
+use keystead_connectors::secrets::{Built, Rotating, hide};
+use keystead_connectors::sql::lookup::Find;
+use keystead_connectors::sql::sink::End;
+use keystead_connectors::sql::source::{Batch, BatchReader, Open, Prepare, Prepared};
+use keystead_connectors::sql::{Connector, Table};
 use keystead_stream::engine::{Publisher, Record};
 use keystead_stream::{BatchId, Error, ErrorKind, Next, Progress, Result, Timestamp};
 use std::sync::Arc;
 
 /// A reader keeps its connection until that fails: not every scan can be opened again in its middle.
-pub(in crate::tables) fn open(table: &Table, read: Vec<usize>, functions: &Functions) -> Result<Open> {
-    let build = move |table: &Table| Ok(connectors::find(table)?.source(table, &read)?.open);
+pub(in crate::tables) fn open(
+    connector: &'static dyn Connector,
+    table: &Table,
+    read: Vec<usize>,
+    functions: &Functions,
+) -> Result<Open> {
+    let build = move |table: &Table| Ok(connector.source(table, &read)?.open);
     let rotating = Arc::new(Resolver::of(functions).rotating(table, build)?);
     Ok(Arc::new(move |split, checkpoint| {
         let (inner, built) = rotating.with(|built| Ok(((built.inner)(split, checkpoint)?, built.clone())))?;
@@ -23,19 +28,25 @@ pub(in crate::tables) fn open(table: &Table, read: Vec<usize>, functions: &Funct
     }))
 }
 
-pub(in crate::tables) fn find(table: &Table, keys: Vec<(usize, usize)>, functions: &Functions) -> Result<Find> {
-    let build = move |table: &Table| Ok(connectors::find(table)?.lookup(table, &keys)?.find);
+pub(in crate::tables) fn find(
+    connector: &'static dyn Connector,
+    table: &Table,
+    keys: Vec<(usize, usize)>,
+    functions: &Functions,
+) -> Result<Find> {
+    let build = move |table: &Table| Ok(connector.lookup(table, &keys)?.find);
     let rotating = Resolver::of(functions).rotating(table, build)?;
     Ok(Arc::new(move |key, cx| rotating.with(|built| (built.inner)(key, cx))))
 }
 
 /// `outline` was built with placeholders.
 pub(in crate::tables) fn publisher(
+    connector: &'static dyn Connector,
     table: &Table,
     outline: Arc<dyn Publisher>,
     functions: &Functions,
 ) -> Result<Arc<dyn Publisher>> {
-    let build = |table: &Table| match connectors::find(table)?.target(table)?.end {
+    let build = move |table: &Table| match connector.target(table)?.end {
         End::Publish { publisher, .. } => Ok(publisher),
         _ => Err(Error::new(ErrorKind::Fatal, "a secret has changed the kind of the sink")),
     };

@@ -9,26 +9,20 @@ mod statements;
 #[cfg(test)]
 mod tests;
 
+pub use keystead_connectors::sql::options::{SECRET_PREFIX as PREFIX, option_of};
 pub(super) use live::{find, open, publisher};
 pub use statements::{Change, Origin, Users, Verb};
 
 use super::Table;
-use super::options::{is_credential, printable};
 use crate::functions::Functions;
-use keystead_secrets::{PLACEHOLDER, Rotating, Secret, Secrets};
+use keystead_connectors::secrets::{PLACEHOLDER, Rotating, Secret, Secrets};
+use keystead_connectors::sql::options::{is_credential, printable};
 use keystead_stream::{Error, ErrorKind, Result};
 use std::fmt::Write;
 
-/// Starts the key of a reference.
-pub const PREFIX: &str = "secret:";
 /// These log in nowhere, and some turn options into rows.
 const WITHOUT_LOGIN: [&str; 5] = ["blackhole", "datagen", "keystead", "print", "values"];
 const OF_STORES: [&str; 5] = ["key", "secret", "token", "password", "delegation"];
-
-/// The option that a key sets, with a literal or with a reference.
-pub fn option_of(key: &str) -> &str {
-    key.strip_prefix(PREFIX).unwrap_or(key)
-}
 
 /// The options that refer to a secret, each with its name.
 pub fn references(table: &Table) -> impl Iterator<Item = (&str, &str)> {
@@ -140,13 +134,14 @@ impl Resolver {
 
     /// What the error of a connection means for a job, given the table with its references. Blocks.
     pub fn judge(&self, table: &Table, error: Error) -> Error {
-        self.values(table).map_or_else(|unreadable| unreadable, |values| keystead_secrets::judge(&error, &values))
+        self.values(table)
+            .map_or_else(|unreadable| unreadable, |values| keystead_connectors::secrets::judge(&error, &values))
     }
 
     /// Does a statement's work on the table with the current values, and keeps those out of its error. Blocks.
     pub fn once<T>(&self, table: &Table, work: impl FnOnce(&Table) -> Result<T>) -> Result<T> {
         let values = self.values(table).map_err(at_once)?;
-        work(&with_values(table, &values)).map_err(|error| keystead_secrets::hide(&error, &values))
+        work(&with_values(table, &values)).map_err(|error| keystead_connectors::secrets::hide(&error, &values))
     }
 
     fn rotating<T>(

@@ -2,9 +2,9 @@
 
 use super::{at_once, references};
 use crate::plan::Plan;
-use crate::tables::options::printable;
 use crate::tables::{Table, table_of};
-use keystead_secrets::{MAX_VALUE_BYTES, Secret};
+use keystead_connectors::secrets::{MAX_VALUE_BYTES, Secret};
+use keystead_connectors::sql::options::printable;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -43,32 +43,9 @@ fn only_credentials_can_be_secrets() {
         "url=postgresql://h/d secret:url.host=a",
     ] {
         let table = table(options);
-        for error in [tables::check(&table).unwrap_err(), resolver().resolve(&table).unwrap_err()] {
+        for error in [tables::check(&table, Default::default()).unwrap_err(), resolver().resolve(&table).unwrap_err()] {
             assert!(error.cause().contains("cannot be a secret"), "{options}: {error}");
         }
-    }
-}
-
-#[test]
-fn every_connector_takes_the_placeholders() {
-    for options in [
-        "connector=jdbc url=postgresql://h/d table-name=t secret:username=a secret:password=a",
-        "connector=filesystem format=json path=s3://b/d secret:path.access_key_id=a secret:path.secret_access_key=a",
-        "connector=http format=json url=https://h/p secret:http.sink.header.Authorization=a secret:url.key=a",
-        #[cfg(feature = "kafka")]
-        "connector=kafka topic=t properties.bootstrap.servers=h:1 secret:properties.sasl.jaas.config=a
-        secret:properties.ssl.keystore.key=a format=avro-confluent avro-confluent.url=http://h
-        avro-confluent.basic-auth.credentials-source=USER_INFO secret:avro-confluent.basic-auth.user-info=a",
-        #[cfg(feature = "elasticsearch")]
-        "connector=elasticsearch hosts=http://h:1 index=i secret:api-key=a",
-        #[cfg(feature = "kinesis")]
-        "connector=kinesis stream=s aws.region=r format=json secret:aws.credentials.basic.accesskeyid=a
-        secret:aws.credentials.basic.secretkey=a",
-    ] {
-        let table = table(options);
-        tables::check(&table).unwrap();
-        assert!(!tables::destination(&table).unwrap().0.contains(PLACEHOLDER), "{options}");
-        assert!(super::has_any(&table), "{options}");
     }
 }
 

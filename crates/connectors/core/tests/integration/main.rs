@@ -1,4 +1,0 @@
-//! The connectors, tested through their public interface.
-
-mod files;
-mod servers;

@@ -1,0 +1,68 @@
+//! Writes rows as CSV.
+
+use super::csv::Dialect;
+use super::{Field, in_column, scalar};
+use crate::csv::Unwritable;
+use keystead_sql_types::data::{SqlType, Value};
+use keystead_stream::{Error, Result};
+
+/// Appends a row, without a line break.
+pub(super) fn write_row(out: &mut Vec<u8>, row: &[Value], fields: &[Field], dialect: &Dialect) -> Result<()> {
+    let first = out.len();
+    for (at, Field { column, slot }) in fields.iter().enumerate() {
+        out.extend((at > 0).then_some(dialect.syntax.delimiter));
+        let (start, value) = (out.len(), slot.map_or(&Value::Null, |slot| &row[slot]));
+        write_value(out, value, &column.ty, dialect)
+            .and_then(|()| close_cell(out, start, matches!(value, Value::Text(_) | Value::List(_)), dialect))
+            .map_err(|error| in_column(error, &column.name))?;
+    }
+    dialect.syntax.close_record(out, first);
+    Ok(())
+}
+
+/// The line with the names of the columns, if it is wanted.
+pub(super) fn header(fields: &[Field], dialect: &Dialect) -> Vec<u8> {
+    let mut line = Vec::new();
+    for field in fields.iter().filter(|_| dialect.writes_header) {
+        let start = line.len();
+        line.extend_from_slice(field.column.name.as_bytes());
+        // Without quotes and escapes, a name is cut at a delimiter.
+        let _ = close_cell(&mut line, start, true, dialect);
+        line.push(dialect.syntax.delimiter);
+    }
+    if let Some(last) = line.last_mut() {
+        *last = b'\n';
+    }
+    line
+}
+
+fn write_value(out: &mut Vec<u8>, value: &Value, ty: &SqlType, dialect: &Dialect) -> Result<()> {
+    match value {
+        Value::Null => out.extend_from_slice(dialect.null.as_deref().unwrap_or_default().as_bytes()),
+        Value::List(values) => {
+            for (at, value) in values.iter().enumerate() {
+                let ty = match ty {
+                    SqlType::Array(element) => element,
+                    SqlType::Row(fields) => &fields[at].ty,
+                    other => other,
+                };
+                out.extend((at > 0).then_some(dialect.element_delimiter));
+                let start = out.len();
+                write_value(out, value, ty, dialect)?;
+                if out[start..].contains(&dialect.element_delimiter) {
+                    return Err(Error::failed("an element contains the delimiter of elements")
+                        .with_remedy("choose another 'csv.array-element-delimiter', or the format 'json'"));
+                }
+            }
+        }
+        _ => scalar::write(out, value, ty)?,
+    }
+    Ok(())
+}
+
+fn close_cell(out: &mut Vec<u8>, start: usize, is_text: bool, dialect: &Dialect) -> Result<()> {
+    dialect.style.close_cell(dialect.syntax, out, start, is_text).map_err(|Unwritable| {
+        Error::failed("a value contains the delimiter or a line break, and quotes are disabled")
+            .with_remedy("allow quotes, or set 'csv.escape-character'")
+    })
+}

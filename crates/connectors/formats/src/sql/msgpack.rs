@@ -1,0 +1,152 @@
+//! MessagePack, the codec of typed maps. It is read by way of JSON, so that both follow the same rules.
+
+use super::{bad, scalar};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use keystead_sql_types::data::{SqlType, Value};
+use keystead_stream::Result;
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::ser::{self, Serialize, Serializer};
+use std::fmt;
+
+const MAX_DEPTH: usize = 128;
+
+/// Appends the values of a `ROW` type as a map with their names.
+pub fn write_row(out: &mut Vec<u8>, row: &[Value], ty: &SqlType) -> Result<()> {
+    Ok(rmp_serde::encode::write_named(out, &List(row, ty))?)
+}
+
+struct Typed<'a>(&'a Value, &'a SqlType);
+
+struct List<'a>(&'a [Value], &'a SqlType);
+
+impl Serialize for Typed<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match (self.0, self.1) {
+            (Value::Null, _) => to.serialize_none(),
+            (Value::Bool(value), _) => to.serialize_bool(*value),
+            (Value::Decimal(_), _) | (_, SqlType::Date | SqlType::Time | SqlType::Timestamp(_)) => {
+                let mut text = Vec::new();
+                scalar::write(&mut text, self.0, self.1).map_err(<S::Error as ser::Error>::custom)?;
+                to.serialize_str(&String::from_utf8_lossy(&text))
+            }
+            (Value::Int(number), _) => to.serialize_i64(*number),
+            (Value::Float(number), SqlType::Float) => to.serialize_f32(*number as f32),
+            (Value::Float(number), _) => to.serialize_f64(*number),
+            (Value::Text(text), _) => to.serialize_str(text),
+            (Value::Bytes(bytes), _) => to.serialize_bytes(bytes),
+            (Value::List(values), ty) => List(values, ty).serialize(to),
+            (_, ty) => Err(ser::Error::custom(format!("MessagePack cannot hold a {ty}"))),
+        }
+    }
+}
+
+impl Serialize for List<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self.1 {
+            SqlType::Row(fields) => {
+                to.collect_map(fields.iter().zip(self.0).map(|(field, value)| (&field.name, Typed(value, &field.ty))))
+            }
+            SqlType::Map(..) | SqlType::Multiset(_) => {
+                let [key, value] = self.1.entry();
+                to.collect_map(
+                    self.0.as_chunks::<2>().0.iter().map(|entry| (Typed(&entry[0], key), Typed(&entry[1], value))),
+                )
+            }
+            SqlType::Array(element) => to.collect_seq(self.0.iter().map(|value| Typed(value, element))),
+            other => Err(ser::Error::custom(format_args!("a list is not a value of type {other}"))),
+        }
+    }
+}
+
+/// The JSON text of a MessagePack value. Bytes become base64, and the keys of maps text.
+pub fn to_json(bytes: &[u8]) -> Result<Vec<u8>> {
+    let (mut parser, mut json) = (rmp_serde::Deserializer::from_read_ref(bytes), Vec::with_capacity(bytes.len() * 2));
+    parser.set_max_depth(MAX_DEPTH);
+    Json(&mut json).deserialize(&mut parser).map_err(|error| bad(format!("the value is not MessagePack: {error}")))?;
+    Ok(json)
+}
+
+struct Json<'a>(&'a mut Vec<u8>);
+
+impl Json<'_> {
+    fn put<E: de::Error>(self, value: impl Serialize) -> Result<(), E> {
+        serde_json::to_writer(self.0, &value).map_err(E::custom)
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Json<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Json<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value without extension types")
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<(), E> {
+        self.put(())
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_i64<E: de::Error>(self, value: i64) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_u64<E: de::Error>(self, value: u64) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_f64<E: de::Error>(self, value: f64) -> Result<(), E> {
+        if value.is_finite() { self.put(value) } else { self.put(value.to_string()) }
+    }
+
+    fn visit_str<E: de::Error>(self, value: &str) -> Result<(), E> {
+        self.put(value)
+    }
+
+    fn visit_bytes<E: de::Error>(self, value: &[u8]) -> Result<(), E> {
+        self.put(STANDARD.encode(value))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        self.0.push(b'[');
+        while items.next_element_seed(Json(self.0))?.is_some() {
+            self.0.push(b',');
+        }
+        self.0.pop_if(|last| *last == b',');
+        self.0.push(b']');
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
+        self.0.push(b'{');
+        let mut start = self.0.len();
+        while entries.next_key_seed(Json(self.0))?.is_some() {
+            match self.0[start] {
+                b'"' => {}
+                b'[' | b'{' => return Err(de::Error::custom("the key of a map is an array or map")),
+                _ => {
+                    self.0.insert(start, b'"');
+                    self.0.push(b'"');
+                }
+            }
+            self.0.push(b':');
+            entries.next_value_seed(Json(self.0))?;
+            self.0.push(b',');
+            start = self.0.len();
+        }
+        self.0.pop_if(|last| *last == b',');
+        self.0.push(b'}');
+        Ok(())
+    }
+}

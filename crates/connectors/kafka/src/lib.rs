@@ -10,6 +10,7 @@
 mod client;
 mod continuity;
 mod message;
+mod migrate;
 mod position;
 mod properties;
 mod reader;

@@ -1,17 +1,13 @@
 //! The checkpoint of a Kafka split: a version byte, then its partitions as positional MessagePack.
-//!
-//! A second version byte and each partition's [`Origin`] follow, and a third with each [`Position::skipped`]. Both parts
-//! are optional, and readers of version 1 ignore them.
 
+use crate::migrate;
 use keystead_connectors::errors::quoted;
 use keystead_stream::{Error, ErrorKind, Result};
 use rdkafka::{Offset, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-const VERSION: u8 = 1;
-const ORIGINS_VERSION: u8 = 2;
-const SKIPPED_VERSION: u8 = 3;
+const VERSION: u8 = 4;
 
 /// Tells a topic from a later one of its name. Both parts are hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,13 +28,11 @@ pub(super) struct Position {
     /// Where a bounded source ends, exclusive.
     pub(super) stop: Option<i64>,
     /// Not known with brokers that give topics no ids.
-    #[serde(skip)]
     pub(super) origin: Option<Origin>,
     /// The cluster does not list the partition. Its offset is kept, since it may only be hidden for a while.
     #[serde(skip)]
     pub(super) is_absent: bool,
     /// Where a replay began to go without this partition's messages, because their topic seemed to be deleted.
-    #[serde(skip)]
     pub(super) skipped: Option<i64>,
 }
 
@@ -77,33 +71,15 @@ pub(super) fn list<'a>(offsets: impl IntoIterator<Item = (&'a Position, i64)>) -
 pub(super) fn encode(positions: &[Position]) -> Result<Vec<u8>> {
     let mut bytes = vec![VERSION];
     rmp_serde::encode::write(&mut bytes, positions)?;
-    if positions.iter().any(|position| position.origin.is_some()) {
-        bytes.push(ORIGINS_VERSION);
-        rmp_serde::encode::write(&mut bytes, &Vec::from_iter(positions.iter().map(|position| position.origin)))?;
-    }
-    if positions.iter().any(|position| position.skipped.is_some()) {
-        bytes.push(SKIPPED_VERSION);
-        rmp_serde::encode::write(&mut bytes, &Vec::from_iter(positions.iter().map(|position| position.skipped)))?;
-    }
     Ok(bytes)
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Vec<Position>> {
-    let read = || {
-        let mut rest = bytes.strip_prefix(&[VERSION])?;
-        let mut positions: Vec<Position> = rmp_serde::from_read(&mut rest).ok()?;
-        if let Some(part) = rest.strip_prefix(&[ORIGINS_VERSION]) {
-            rest = part;
-            let origins: Vec<Option<Origin>> = rmp_serde::from_read(&mut rest).ok()?;
-            positions.iter_mut().zip(origins).for_each(|(position, origin)| position.origin = origin);
-        }
-        if let Some(part) = rest.strip_prefix(&[SKIPPED_VERSION]) {
-            let offsets: Vec<Option<i64>> = rmp_serde::from_slice(part).ok()?;
-            positions.iter_mut().zip(offsets).for_each(|(position, offset)| position.skipped = offset);
-        }
-        Some(positions)
+    let positions = match bytes {
+        [VERSION, rest @ ..] => rmp_serde::from_slice(rest).ok(),
+        _ => migrate::positions(bytes),
     };
-    read().ok_or_else(|| {
+    positions.ok_or_else(|| {
         Error::new(ErrorKind::Fatal, "the checkpoint was not written by this version of the Kafka source")
             .with_remedy("run the version that launched the pipeline, or launch it again")
     })
@@ -115,22 +91,14 @@ mod tests {
 
     #[test]
     fn a_checkpoint_has_golden_bytes() {
-        let positions =
-            [Position { topic: "t".to_owned(), partition: 1, offset: 2, end: 5, count: 3, ..Position::default() }];
-        let bytes = b"\x01\x91\x96\xa1t\x01\x02\x05\x03\xc0";
+        let plain =
+            Position { topic: "t".to_owned(), partition: 1, offset: 2, end: 5, count: 3, ..Position::default() };
+        let full = Position { origin: Some(Origin { servers: 7, topic_id: 9 }), skipped: Some(2), ..plain.clone() };
+        let positions = [plain, full];
+        let bytes = b"\x04\x92\x98\xa1t\x01\x02\x05\x03\xc0\xc0\xc0\x98\xa1t\x01\x02\x05\x03\xc0\x92\x07\x09\x02";
         assert_eq!(encode(&positions).unwrap(), bytes);
         assert_eq!(decode(bytes).unwrap(), positions);
         assert!(decode(&bytes[..6]).is_err());
-
-        let known = [Position { origin: Some(Origin { servers: 7, topic_id: 9 }), ..positions[0].clone() }];
-        let bytes = [&bytes[..], b"\x02\x91\x92\x07\x09"].concat();
-        assert_eq!(encode(&known).unwrap(), bytes);
-        assert_eq!(decode(&bytes).unwrap(), known);
-        assert_eq!(rmp_serde::from_slice::<Vec<Position>>(&bytes[1..]).unwrap(), positions, "as version 1 reads it");
-
-        let skipped = [Position { skipped: Some(2), ..known[0].clone() }];
-        let bytes = [&bytes[..], b"\x03\x91\x02"].concat();
-        assert_eq!(encode(&skipped).unwrap(), bytes);
-        assert_eq!(decode(&bytes).unwrap(), skipped);
+        assert!(decode(&[&[5], &bytes[1..]].concat()).is_err());
     }
 }

@@ -56,6 +56,8 @@ impl KafkaReader {
                 topics.positions(&survey.consumer, &survey.partitions, false)?
             }
         };
+        // Encoded again, so that a checkpoint which differs only in its format needs no commit.
+        let stored = checkpoint.map(|_| position::encode(&positions)).transpose()?;
         survey.forget_absent(&mut positions);
         let (is_replaying, mut buffers) = (positions.iter().any(|position| position.count > 0), Vec::new());
         if is_replaying {
@@ -65,7 +67,7 @@ impl KafkaReader {
         }
         let mut reader = KafkaReader {
             consumer: survey.consumer,
-            must_commit: checkpoint != Some(&position::encode(&positions)?),
+            must_commit: stored != Some(position::encode(&positions)?),
             topics,
             split,
             positions,

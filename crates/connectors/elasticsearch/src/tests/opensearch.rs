@@ -156,7 +156,7 @@ fn delayed(url: &str, index: &str, id: &BatchId, changes: &[DocumentChange]) -> 
     kept.try_recv().unwrap()
 }
 
-/// A bulk request as 0.1.1 sends it.
+/// A bulk request whose writes have no conditions.
 fn without_conditions(request: &str) -> String {
     let plain = |line: &str| {
         let mut line: Value = serde_json::from_str(line).unwrap();

@@ -9,6 +9,7 @@ mod item;
 pub(crate) mod limits;
 mod lines;
 mod listing;
+mod migrate;
 mod open_file;
 pub(crate) mod place;
 mod position;

@@ -4,15 +4,13 @@ use super::errors::fatal;
 use super::folded::Folded;
 use super::limits::{CUT_BYTES, FILES, NAME_BYTES};
 use super::listing::Stamp;
+use super::migrate;
 use keystead_stream::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The first byte of a checkpoint. [`Position`] and [`Mark`] follow as one value of positional MessagePack, and then
-/// the [`Extension`] unless it is empty. Version 0.1.1 reads the first value only.
-const VERSION: u8 = 1;
-/// The same, where ignoring the extension would lose or repeat files.
-const VERSION_FOR_MANY_FILES: u8 = 2;
+/// The first byte of a checkpoint. [`Position`] and [`Mark`] follow as one value of positional MessagePack.
+const VERSION: u8 = 4;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Position {
@@ -24,15 +22,10 @@ pub(super) struct Position {
     pub(super) rows: u64,
     /// Bytes of the files before the current one.
     pub(super) bytes: u64,
-    #[serde(skip)]
-    pub(super) extension: Extension,
-}
-
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Extension {
     /// The highest watermark of the rows that were read while it was held.
     pub(super) held_ms: Option<i64>,
     pub(super) backlog: Option<Backlog>,
+    /// The read files that have no room in `finished`.
     pub(super) folded: Vec<Folded>,
 }
 
@@ -77,24 +70,16 @@ pub(super) struct Finished {
 
 impl Position {
     pub(super) fn encode(&self, mark: Mark) -> Result<Vec<u8>> {
-        let has_many = self.extension.backlog.is_some() || !self.extension.folded.is_empty();
-        let mut bytes = vec![if has_many { VERSION_FOR_MANY_FILES } else { VERSION }];
+        let mut bytes = vec![VERSION];
         rmp_serde::encode::write(&mut bytes, &(self, mark))?;
-        if self.extension != Extension::default() {
-            rmp_serde::encode::write(&mut bytes, &self.extension)?;
-        }
         Ok(bytes)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<(Position, Mark)> {
-        let read = |mut rest: &[u8]| {
-            let (mut position, mark): (Position, Mark) = rmp_serde::from_read(&mut rest).ok()?;
-            if !rest.is_empty() {
-                position.extension = rmp_serde::from_slice(rest).ok()?;
-            }
-            Some((position, mark))
+        let decoded = match bytes {
+            [VERSION, rest @ ..] => rmp_serde::from_slice(rest).ok(),
+            _ => migrate::position(bytes),
         };
-        let decoded = if let [VERSION | VERSION_FOR_MANY_FILES, rest @ ..] = bytes { read(rest) } else { None };
         decoded.ok_or_else(|| {
             fatal(
                 "the checkpoint was not written by this version of the file source",
@@ -105,7 +90,7 @@ impl Position {
 
     /// How many of these files, given by name and size, the checkpoint has room for.
     pub(super) fn room_for(&self, files: &[(String, u64)]) -> usize {
-        let ranges = self.extension.folded.iter().flat_map(|range| [&range.first, &range.last]);
+        let ranges = self.folded.iter().flat_map(|range| [&range.first, &range.last]);
         let names = self.pending.iter().map(|(name, _)| name).chain(self.finished.keys()).chain(ranges);
         let (count, mut bytes) = names.fold((0, 0), |(count, bytes), name| (count + 1, bytes + name.len()));
         let fits = |(name, _): &&(String, u64)| {
@@ -120,7 +105,7 @@ impl Position {
         let rest = files.split_off(count);
         self.pending.extend(files);
         let (files, bytes) = (rest.len() as u64, rest.iter().map(|(_, size)| size).sum());
-        self.extension.backlog = rest.first().map(|(first, _)| Backlog { first: first.clone(), files, bytes });
+        self.backlog = rest.first().map(|(first, _)| Backlog { first: first.clone(), files, bytes });
         rest
     }
 }
@@ -130,19 +115,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_extension_has_golden_bytes_behind_the_first_format() {
-        let first = b"\x01\x92\x94\x91\x92\xa1a\x02\x80\x03\x04\x93\0\0\x92\0\0";
-        let (mut position, mark) = Position::decode(first).unwrap();
-        assert_eq!((position.rows, position.encode(mark).unwrap()), (3, first.to_vec()));
-        position.extension.held_ms = Some(5);
-        let held = position.encode(mark).unwrap();
-        assert_eq!(held, [&first[..], b"\x93\x05\xc0\x90"].concat());
-        assert!(rmp_serde::from_slice::<(Position, Mark)>(&held[1..]).is_ok(), "version 0.1.1 cannot read it");
-        position.extension.backlog = Some(Backlog { first: "b".to_owned(), files: 6, bytes: 7 });
-        position.extension.folded =
-            vec![Folded { first: "c".into(), last: "d".into(), count: 8, sum: 9, newest_ns: 1 }];
-        let many = position.encode(mark).unwrap();
-        assert_eq!(many, [b"\x02", &first[1..], b"\x93\x05\x93\xa1b\x06\x07\x91\x95\xa1c\xa1d\x08\x09\x01"].concat());
-        assert_eq!(Position::decode(&many).unwrap().0.extension, position.extension);
+    fn a_checkpoint_has_golden_bytes() {
+        let position = Position {
+            pending: [("a".to_owned(), 2)].into(),
+            finished: BTreeMap::new(),
+            rows: 3,
+            bytes: 4,
+            held_ms: Some(5),
+            backlog: Some(Backlog { first: "b".to_owned(), files: 6, bytes: 7 }),
+            folded: vec![Folded { first: "c".into(), last: "d".into(), count: 8, sum: 9, newest_ns: 1 }],
+        };
+        let golden =
+            b"\x04\x92\x97\x91\x92\xa1a\x02\x80\x03\x04\x05\x93\xa1b\x06\x07\x91\x95\xa1c\xa1d\x08\x09\x01\x93\0\0\x92\0\0";
+        assert_eq!(position.encode(Mark::default()).unwrap(), golden);
+        let (decoded, mark) = Position::decode(golden).unwrap();
+        assert_eq!(decoded.encode(mark).unwrap(), golden);
     }
 }

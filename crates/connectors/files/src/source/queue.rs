@@ -4,7 +4,7 @@ use super::errors::{fatal, io_error};
 use super::input::Input;
 use super::listing::{self, Stamp};
 use super::place::Place;
-use super::position::{Extension, Finished, Mark, Position};
+use super::position::{Finished, Mark, Position};
 use super::watch::Watch;
 use crate::options::FileOptions;
 use keystead_connectors::errors::shown;
@@ -72,7 +72,7 @@ impl Queue {
     pub(super) fn refill<T>(&mut self, now: Timestamp) -> Result<Next<T>> {
         let Some(watch) = &mut self.watch else { return self.continue_list() };
         // A held watermark is announced at `Pending`, so one must come before the next list.
-        let Extension { held_ms, backlog, .. } = &self.position.extension;
+        let Position { held_ms, backlog, .. } = &self.position;
         if std::mem::take(&mut self.has_read) && held_ms.is_some() && backlog.is_none() {
             return Ok(Next::Pending);
         }
@@ -82,7 +82,7 @@ impl Queue {
 
     /// Queues more files of a bounded source, if its list did not fit into a checkpoint.
     fn continue_list<T>(&mut self) -> Result<Next<T>> {
-        let Some(backlog) = &self.position.extension.backlog else { return Ok(Next::End) };
+        let Some(backlog) = &self.position.backlog else { return Ok(Next::End) };
         let files = match std::mem::take(&mut self.backlog) {
             files if files.is_empty() => sizes(self.place.list()?.split_off(&backlog.first)),
             files => files,
@@ -125,7 +125,7 @@ impl Queue {
     }
 
     pub(super) fn holds_watermark(&self) -> bool {
-        self.position.pending.len() > 1 || self.position.extension.backlog.is_some()
+        self.position.pending.len() > 1 || self.position.backlog.is_some()
     }
 
     /// The watermark after a row that proposes one. Those that were held count once the whole list has been read: any
@@ -133,18 +133,18 @@ impl Queue {
     #[inline]
     pub(super) fn watermark(&mut self, proposed: Timestamp) -> Timestamp {
         if self.holds_watermark() {
-            let held = &mut self.position.extension.held_ms;
+            let held = &mut self.position.held_ms;
             // The end of a bounded source passes every watermark.
             *held = (*held).max(self.watch.is_some().then_some(proposed.0));
             return Timestamp::MIN;
         }
-        let held = self.position.extension.held_ms.take_if(|_| self.position.pending.is_empty());
+        let held = self.position.held_ms.take_if(|_| self.position.pending.is_empty());
         held.map_or(proposed, |held| proposed.max(Timestamp(held)))
     }
 }
 
 fn total_bytes(position: &Position) -> u64 {
-    let backlog = position.extension.backlog.as_ref().map_or(0, |backlog| backlog.bytes);
+    let backlog = position.backlog.as_ref().map_or(0, |backlog| backlog.bytes);
     position.bytes + position.pending.iter().map(|(_, size)| size).sum::<u64>() + backlog
 }
 

@@ -34,7 +34,7 @@ impl Watch {
         options: &FileOptions,
         position: &mut Position,
     ) -> Result<bool> {
-        let has_backlog = position.extension.backlog.is_some();
+        let has_backlog = position.backlog.is_some();
         if !has_backlog && self.last_scan.is_some_and(|last| last <= now && now < last + self.interval) {
             return Ok(false);
         }
@@ -42,8 +42,7 @@ impl Watch {
         let found = place.list()?;
         let (mut folded, mut new) = (self.take_folded(&found, position)?, Vec::new());
         folded.retain(|name, _| found.contains_key(name));
-        let has_lost_folded =
-            position.extension.folded.iter().map(|range| range.count).sum::<u64>() > folded.len() as u64;
+        let has_lost_folded = position.folded.iter().map(|range| range.count).sum::<u64>() > folded.len() as u64;
         let mut changed = has_backlog || has_lost_folded;
         for (name, file) in &mut position.finished {
             changed |= !file.gone && !found.contains_key(name);
@@ -88,11 +87,11 @@ impl Watch {
         let mut count = new.len();
         if is_full || has_lost_folded {
             // Half of the room is for the ranges.
-            position.extension.folded.clear();
+            position.folded.clear();
             count = if is_full { position.room_for(&new).div_ceil(2) } else { count };
             let is_queued = |name: &String| new[..count].binary_search_by(|(queued, _)| queued.cmp(name)).is_ok();
             let unnamed = found.iter().filter(|(name, _)| !position.finished.contains_key(*name) && !is_queued(name));
-            position.extension.folded = folded::fold(&folded, unnamed);
+            position.folded = folded::fold(&folded, unnamed);
             if position.room_for(&new) < count.max(new.len().min(1)) {
                 let cause = "too many new files are older than the read files whose names are next to theirs";
                 let remedy = "set the new files' modification time to now, and resume the pipeline";
@@ -109,7 +108,7 @@ impl Watch {
             return Ok(folded);
         }
         let unnamed = found.iter().filter(|(name, _)| !position.finished.contains_key(*name));
-        folded::unfold(&position.extension.folded, &unnamed.map(|(name, stamp)| (name.clone(), *stamp)).collect())
+        folded::unfold(&position.folded, &unnamed.map(|(name, stamp)| (name.clone(), *stamp)).collect())
     }
 }
 

@@ -185,7 +185,7 @@ fn files_are_read_in_name_order_holding_the_watermark_until_the_last() {
 
 #[test]
 fn relative_paths_are_found() {
-    for path in ["Cargo.toml", "./Cargo.toml", "Cargo.t*", "./Cargo.t*", "./src/../Cargo.t*", "../c*re/Cargo.toml"] {
+    for path in ["Cargo.toml", "./Cargo.toml", "Cargo.t*", "./Cargo.t*", "./src/../Cargo.t*", "../f*les/Cargo.toml"] {
         assert_eq!(events(&Files::lines(path)).unwrap()[0], "[package]", "{path}");
     }
 }
@@ -195,9 +195,11 @@ fn the_checkpoint_format_is_stable() {
     let folder = Folder::new();
     let files = Files::lines(folder.write("a", "1\n2\n"));
     let [read, ending] = [&b"1\n"[..], b"1\n2\n"].map(|bytes| xxhash_rust::xxh3::xxh3_64(bytes).to_be_bytes());
-    let golden =
-        [&b"\x01\x92\x94\x91\x92\xA1a\x04\x80\x01\x00\x93\x02\xCF"[..], &read, b"\x92\x04\xCF", &ending].concat();
+    let mark = [&b"\x93\x02\xCF"[..], &read, b"\x92\x04\xCF", &ending].concat();
+    let golden = [&b"\x04\x92\x97\x91\x92\xA1a\x04\x80\x01\x00\xC0\xC0\x90"[..], &mark].concat();
     assert_eq!(checkpoint_after(&files, 1), golden);
     assert_eq!(resume(&files, &golden).unwrap(), ["2"]);
-    assert_says(&resume(&files, &[&[3], &golden[1..]].concat()).unwrap_err(), &["version"]);
+    let first_version = [&b"\x01\x92\x94\x91\x92\xA1a\x04\x80\x01\x00"[..], &mark].concat();
+    assert_eq!(resume(&files, &first_version).unwrap(), ["2"]);
+    assert_says(&resume(&files, &[&[5], &golden[1..]].concat()).unwrap_err(), &["version"]);
 }

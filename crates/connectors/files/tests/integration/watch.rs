@@ -101,7 +101,8 @@ fn the_checkpoint_is_limited_and_removed_files_make_room() {
     std::fs::remove_file(&paths[0]).unwrap();
     watcher.reader = watcher.files.open(0, Some(&checkpoint)).unwrap();
     assert_eq!(watcher.scan().unwrap(), ["new"]);
-    assert_eq!(watcher.reader.checkpoint().unwrap()[0], 1, "version 0.1.1 cannot read it");
+    let unfolded = watcher.reader.checkpoint().unwrap();
+    assert!(unfolded.len() > checkpoint.len() - 250, "the read files were folded although there was room");
 }
 
 #[test]

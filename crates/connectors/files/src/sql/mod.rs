@@ -65,9 +65,11 @@ impl Spec {
             "parquet" => None,
             _ => Some(Format::new(table, "", &Field::list(table, stored.clone(), &[]))?),
         };
-        let mut files = FileOptions::default();
-        files.watch_ms = table.duration("source.monitor-interval")?.map(|interval| interval.as_millis() as u64);
-        files.encoding = table.option("source.encoding").map(str::to_owned);
+        let files = FileOptions {
+            watch_ms: table.duration("source.monitor-interval")?.map(|interval| interval.as_millis() as u64),
+            encoding: table.option("source.encoding").map(str::to_owned),
+            ..FileOptions::default()
+        };
         files.validate().map_err(|error| table.invalid(error.cause()).with_remedy(error.remedy()))?;
         Ok(Spec { path: path.into(), format, partitions, stored, files })
     }

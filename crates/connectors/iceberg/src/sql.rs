@@ -1,7 +1,6 @@
 //! The connector `iceberg`. A record's payload is persisted, in the form of [`Row::encode`].
 
 use crate::{ColumnType, IcebergTable, IcebergWriter, RestCatalog, Row, RowChange};
-use keystead_connectors::sql::options::ZONED;
 use keystead_connectors::sql::sink::{Encode, End, Mode, Target};
 use keystead_connectors::sql::{Access, Capabilities, Connector, Table, names};
 use keystead_sql_types::data::{Column, SqlType, Value, codec};
@@ -47,8 +46,7 @@ fn writer(table: &Table) -> Result<IcebergWriter> {
     let (database, name) =
         (table.option("catalog-database").unwrap_or(database), table.option("catalog-table").unwrap_or(name));
     let columns = table.physical().iter().map(|it| {
-        let zoned = table.option(&[ZONED, &it.name].concat()).unwrap_or_default().replace("true", "1");
-        column(it, &mut zoned.chars()).ok_or_else(|| {
+        column(it, &mut it.details.instants.chars()).ok_or_else(|| {
             table
                 .invalid(format!("Iceberg has no type for {}", it.ty))
                 .with_remedy(format!("cast the column {:?}", it.name))

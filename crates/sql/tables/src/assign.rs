@@ -50,7 +50,7 @@ pub fn has_offset(text: &[u8]) -> bool {
 pub fn check_offset(text: &[u8], column: &Column, table: &Table) -> Result<()> {
     if matches!(column.ty, SqlType::Timestamp(_))
         && has_offset(text)
-        && managed::is_managed(table)
+        && table.is_managed
         && !managed::is_zoned(table, &column.name)
     {
         let cause = format!("the column `{}` has no time zone, but its value has an offset", column.name);

@@ -12,7 +12,7 @@ use keystead_sql_streaming::budget::{self, Held, size};
 use keystead_sql_streaming::data::text::quoted;
 use keystead_sql_streaming::data::{Row, SqlType, Value};
 use keystead_sql_streaming::expr::RowEvaluator;
-use keystead_sql_streaming::tables::{MapFormat, managed};
+use keystead_sql_streaming::tables::MapFormat;
 use keystead_stream::engine::Cancellation;
 use keystead_stream::{Error, ErrorKind, Result};
 use std::collections::BTreeMap;
@@ -165,7 +165,7 @@ impl Edit {
     /// Adds a row to update or delete. It `must_stay` as it is if the rule cannot test a newer version.
     pub fn select(&mut self, row: Row, must_stay: bool) -> Result<()> {
         let key = self.target.key_of(&row)?;
-        self.expects_entries = self.target.format.has_loose_keys() && !managed::is_managed(&self.target.table);
+        self.expects_entries = self.target.format.has_loose_keys() && !self.target.table.is_managed;
         if self.by_key.contains_key(&key) {
             return Ok(());
         }
@@ -257,7 +257,7 @@ impl Edit {
                     return Err(error.with_remedy("INSERT the new row and DELETE the old one"));
                 }
                 let mut value = self.target.value_of(&new)?;
-                if !managed::is_managed(&self.target.table) {
+                if !self.target.table.is_managed {
                     let assigned = Vec::from_iter(assignments.iter().map(|assignment| assignment.column));
                     value = self.target.format.keep_unassigned(&item.key, &entry.value, &value, &assigned)?.into();
                 }

@@ -43,7 +43,7 @@ impl Target {
         let (format, columns) = (MapFormat::new(table)?, table.physical().iter());
         let types = columns.clone().chain(columns).map(|column| column.ty.clone()).collect();
         let (encode, shards) = (format.encoder(table), managed::shards(table)?);
-        let owns_map = is_view || managed::is_managed(table);
+        let owns_map = is_view || table.is_managed;
         let mut target = Target { table: table.clone(), format, types, shards, owns_map, indexes: Vec::new(), encode };
         for index in indexes {
             let names = Vec::from_iter(index.columns.iter().map(|column| column.name.as_str()));
@@ -74,7 +74,7 @@ impl Target {
         let Target { table, .. } = self;
         let (cause, remedy) = match managed::redis_stream(table) {
             Some(key) => (format!("`{}` has the entries of a Redis stream", table.name), format!("XADD to {key}")),
-            None if table.primary_key.is_empty() && !managed::is_managed(table) => (
+            None if table.primary_key.is_empty() && !table.is_managed => (
                 format!("`{}` has no primary key, so it takes only a plain INSERT", table.name),
                 "declare a key, or create a table without a connector".to_owned(),
             ),

@@ -71,7 +71,7 @@ CREATE TEMPORARY VIEW every AS SELECT * FROM a; ALTER TABLE a MODIFY d AS z * 2 
 ALTER TABLE t DROP n
 -- => a stored column cannot be changed
 
-ALTER TABLE t RESET ('managed')
+ALTER TABLE t SET ('retention' = '3 d')
 -- => cannot be changed
 
 CREATE TABLE kv (k INT PRIMARY KEY NOT ENFORCED) WITH ('connector' = 'keystead'); INSERT INTO kv VALUES (4);

@@ -9,7 +9,7 @@ use keystead_stream::Result;
 use std::time::Duration;
 
 /// The starts of the options in which the tables of one source may differ.
-const OF_ONE_TABLE: [&str; 9] = [
+const OF_ONE_TABLE: [&str; 8] = [
     "schema-name",
     "table-name",
     "changelog-mode",
@@ -18,7 +18,6 @@ const OF_ONE_TABLE: [&str; 9] = [
     "scan.watermark.",
     "scan.changelog.",
     "scan.include-",
-    options::ZONED,
 ];
 pub const COMMIT_TIME: &str = "op_ts";
 

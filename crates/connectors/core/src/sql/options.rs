@@ -19,10 +19,6 @@ pub const COMMON: [&str; 7] =
 
 /// Prefix of the key of an option that refers to a secret.
 pub const SECRET_PREFIX: &str = "secret:";
-/// Followed by a column's name. Its value is an expression, or `SERIAL`.
-pub const DEFAULT: &str = "default.";
-/// Followed by a column's name. `true` for a `TIMESTAMP_LTZ`, or the mask of a type that has some. Any table may have it.
-pub const ZONED: &str = "zoned.";
 
 const HIDDEN: &str = "******";
 const SECRET_WORDS: [&str; 12] = [
@@ -229,7 +225,7 @@ fn is_public(name: &str) -> bool {
 fn is_hidden(name: &str) -> bool {
     HEADERS.iter().any(|start| name.starts_with(start))
         || name.ends_with("basic-auth.user-info")
-        || is_secret(name) && !is_public(name) && !name.starts_with(DEFAULT)
+        || is_secret(name) && !is_public(name)
 }
 
 /// Whether an option says who logs in, or proves it.

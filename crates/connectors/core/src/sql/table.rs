@@ -19,6 +19,18 @@ pub struct Table {
     pub primary_key: Vec<usize>,
     /// The options in `WITH`. They may hold secrets.
     pub options: BTreeMap<String, String>,
+    /// Whether it was created without a connector, and owns its map.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_managed: bool,
+    /// Whether an `INSERT` of a key that exists is an error. Otherwise it replaces the row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub enforces_key: bool,
+    /// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_single_row: bool,
+    /// The text behind `DISTRIBUTED`. No connector has buckets, so such a table can only be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub distribution: Option<String>,
 }
 
 impl Table {
@@ -30,6 +42,11 @@ impl Table {
     /// The name of the format of its lines or values.
     pub fn value_format(&self) -> &str {
         self.option("format").or(self.option("value.format")).unwrap_or_default()
+    }
+
+    /// Its physical or metadata column of this name.
+    pub fn column(&self, name: &str) -> Option<&Column> {
+        self.columns.iter().find(|column| column.name == name)
     }
 
     /// Its columns without the metadata columns.
@@ -72,6 +89,10 @@ impl fmt::Debug for Table {
             .field("metadata", &self.metadata)
             .field("primary_key", &self.primary_key)
             .field("options", &self.redacted().options)
+            .field("is_managed", &self.is_managed)
+            .field("enforces_key", &self.enforces_key)
+            .field("is_single_row", &self.is_single_row)
+            .field("distribution", &self.distribution)
             .finish()
     }
 }

@@ -83,7 +83,7 @@ impl Binder {
         })
     }
 
-    /// Refuses `1 UNION 'a'` before it runs, so that DataFusion can take it.
+    /// Refuses `1 UNION 'a'` before it runs, as Postgres does.
     fn check_constants(&self, side: &Body, columns: &[(String, Type)]) -> Result<()> {
         match side {
             Body::Nested(query) => self.check_constants(&query.body, columns),

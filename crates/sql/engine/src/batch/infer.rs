@@ -45,5 +45,5 @@ pub(crate) async fn table(host: &Guard, source: &Source, codec: MapCodec) -> Res
     }
     let (Source::Map(name) | Source::State(name, _)) = source;
     let options = options.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    Ok(Table { name: name.clone(), columns, metadata: Vec::new(), primary_key: vec![0], options })
+    Ok(Table { name: name.clone(), columns, primary_key: vec![0], options, ..Table::default() })
 }

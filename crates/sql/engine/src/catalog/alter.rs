@@ -1,6 +1,6 @@
 //! Applies `ALTER TABLE` to a table's definition, which is then checked like a new one.
 
-use super::{Catalog, Entry};
+use super::{Catalog, Entry, spelled};
 use crate::functions::Functions;
 use crate::planner;
 use crate::syntax::{
@@ -9,16 +9,15 @@ use crate::syntax::{
 use crate::tables::{managed, secrets::option_of};
 use keystead_stream::Result;
 
-/// Followed by a column's name, these options are part of its definition.
-const OF_COLUMNS: [&str; 3] = [managed::DEFAULT, managed::LENGTH, managed::ZONED];
-
 pub(crate) fn altered(name: &Name, changes: &[Change], catalog: &Catalog, functions: &Functions) -> Result<Entry> {
     let (is_managed, is_map) = match catalog.find(name)? {
-        Entry::Table(it) => (managed::is_managed(&it.table), managed::is_map(&it.table)),
+        Entry::Table(it) => (it.table.is_managed, managed::is_map(&it.table)),
         _ => (false, false),
     };
-    let mut table =
-        planner::inherit(&TableSyntax { like: Some((name.clone(), Vec::new())), ..TableSyntax::default() }, catalog)?;
+    let mut table = planner::inherit(
+        &TableSyntax { like: Some(Box::new((name.clone(), Vec::new()))), ..TableSyntax::default() },
+        catalog,
+    )?;
     let defined = changes
         .iter()
         .try_for_each(|change| apply(&mut table, change.clone(), is_managed, is_map))
@@ -44,9 +43,6 @@ fn check_presence(what: &str, is_present: bool, is_new: bool) -> Result<()> {
 fn remove(table: &mut TableSyntax, column: &Name) -> Result<usize> {
     let at = position(table, column)?;
     table.columns.remove(at);
-    table
-        .options
-        .retain(|(key, _)| OF_COLUMNS.iter().all(|prefix| key.text.strip_prefix(prefix) != Some(&column.text)));
     Ok(at)
 }
 
@@ -80,23 +76,22 @@ fn apply(table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool
             position(table, &old)?;
             let names = table.columns.iter_mut().map(|(name, _)| name).chain(&mut table.primary_key);
             names.filter(|name| name.text == old.text).for_each(|name| name.clone_from(&new));
-            for (key, _) in &mut table.options {
-                if let Some(prefix) = key.text.strip_suffix(&old.text).filter(|prefix| OF_COLUMNS.contains(prefix)) {
-                    key.text = format!("{prefix}{}", new.text);
-                }
-            }
         }
         Change::Set(key, value) => {
             table.options.retain(|(old, _)| option_of(&old.text) != option_of(&key.text));
             table.options.push((key, value));
+            spelled::absorb(table)?;
         }
-        Change::Reset(key) => table.options.retain(|(old, _)| option_of(&old.text) != key),
+        Change::Reset(key) => {
+            spelled::reset(table, &key);
+            table.options.retain(|(old, _)| option_of(&old.text) != key);
+        }
+        Change::Distribution(text) => table.distribution = text,
     }
     Ok(())
 }
 
 fn put(table: &mut TableSyntax, element: TableSyntax, place: Option<&Place>, is_new: bool) -> Result<()> {
-    let options = Vec::from_iter(element.all_options().cloned());
     if !element.primary_key.is_empty() {
         check_presence("primary key", !table.primary_key.is_empty(), is_new)?;
         table.primary_key = element.primary_key;
@@ -117,6 +112,5 @@ fn put(table: &mut TableSyntax, element: TableSyntax, place: Option<&Place>, is_
         };
         table.columns.insert(at, (name, kind));
     }
-    table.options.extend(options);
     Ok(())
 }

@@ -110,7 +110,9 @@ fn has_definition(saved: &Plan, fresh: &Plan, name: &str, entry: &Entry) -> bool
     let Some(old) = tables(saved).find(|table| table.name == name) else { return false };
     let has_computed_columns = entry.columns.iter().any(|(_, computed)| computed.is_some());
     if tables(fresh).all(|table| table.name != name) {
-        return old.columns == entry.table.columns && !has_computed_columns;
+        let mut defined = entry.table.clone();
+        keystead_sql_streaming::plan::zones::forget_instants(&mut defined);
+        return old.columns == defined.columns && !has_computed_columns;
     }
     // The columns of change events are computed behind the scan, where they cannot be told from the query.
     if has_computed_columns && changelog::is_marked(old) {

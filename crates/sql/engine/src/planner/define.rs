@@ -3,8 +3,8 @@
 use super::environment::Environment;
 use super::resolve::Resolver;
 use super::source::expression;
-use crate::catalog::{Catalog, Entry, TableEntry, ViewEntry};
-use crate::data::{Column, SqlType};
+use crate::catalog::{Catalog, Entry, TableEntry, ViewEntry, spelled};
+use crate::data::{Column, Details, SqlType};
 use crate::syntax::{
     ColumnKind, Create, Definition, Feature, Inherit, Name, Query, TableSyntax, invalid, refuse, unknown,
 };
@@ -29,7 +29,7 @@ pub(super) fn entry(create: &Create, resolver: &mut Resolver<'_>) -> Result<Entr
         Definition::View { columns, query } => view(columns, query).map(Entry::View),
         Definition::MaterializedView { columns, query } => view(columns, query).map(Entry::MaterializedView),
         Definition::Table(syntax) => {
-            table(&create.name, &inherit(syntax, resolver.catalog)?, resolver.environment).map(Entry::Table)
+            table(&create.name, inherit(syntax, resolver.catalog)?, resolver.environment).map(Entry::Table)
         }
     }
 }
@@ -59,12 +59,13 @@ pub(super) fn find_column(what: &str, columns: &[Column], name: &Name) -> Result
         .ok_or_else(|| unknown(what, &name.text, columns.iter().map(|column| column.name.as_str())).at(name.location()))
 }
 
-fn table(name: &Name, syntax: &TableSyntax, environment: &Environment) -> Result<TableEntry> {
+fn table(name: &Name, mut syntax: TableSyntax, environment: &Environment) -> Result<TableEntry> {
     check_distinct("column", syntax.columns.iter().map(|(name, _)| name))?;
     let options = syntax.options.iter().map(|(key, _)| Name { text: option_of(&key.text).to_owned(), ..key.clone() });
     check_distinct("option", &Vec::from_iter(options))?;
     check_distinct("key column", &syntax.primary_key)?;
-    let table = connector_table(name, syntax)?;
+    spelled::absorb(&mut syntax)?;
+    let table = connector_table(name, &syntax)?;
     let types: Vec<SqlType> = table.columns.iter().map(|column| column.ty.clone()).collect();
     let mut columns = Vec::new();
     for (name, kind) in &syntax.columns {
@@ -73,7 +74,7 @@ fn table(name: &Name, syntax: &TableSyntax, environment: &Environment) -> Result
                 let ty = expression(query, &table.columns, environment)?.ty(&types);
                 (Column::new(&name.text, ty), Some(query.text.clone()))
             }
-            _ => (table.columns[find_column("column", &table.columns, name)?].clone(), None),
+            _ => (table.columns[find_column("column", &table.columns, name)?].without_details(), None),
         });
     }
     let mut watermark = None;
@@ -97,11 +98,16 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
     let (mut columns, mut metadata_columns, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
     for (name, kind) in &syntax.columns {
         match kind {
-            ColumnKind::Physical { ty, nullable } => {
-                columns.push(Column { name: name.text.clone(), ty: ty.clone(), nullable: *nullable });
+            ColumnKind::Physical { ty, nullable, details } => {
+                columns.push(Column {
+                    name: name.text.clone(),
+                    ty: ty.clone(),
+                    nullable: *nullable,
+                    details: details.clone(),
+                });
             }
-            ColumnKind::Metadata { ty, key, is_virtual } => {
-                metadata_columns.push(Column::new(&name.text, ty.clone()));
+            ColumnKind::Metadata { ty, key, is_virtual, details } => {
+                metadata_columns.push(Column { details: details.clone(), ..Column::new(&name.text, ty.clone()) });
                 metadata.push((key.clone(), *is_virtual));
             }
             ColumnKind::Computed(_) => {}
@@ -118,9 +124,19 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
     let partition_keys: Vec<&str> = partition_keys.iter().map(|key| columns[*key].name.as_str()).collect();
     let partitioning = (!partition_keys.is_empty()).then(|| (PARTITION_KEYS.to_owned(), partition_keys.join(",")));
     let options =
-        syntax.all_options().map(|(key, value)| (key.text.clone(), value.clone())).chain(partitioning).collect();
+        syntax.options.iter().map(|(key, value)| (key.text.clone(), value.clone())).chain(partitioning).collect();
     columns.extend(metadata_columns);
-    let table = Table { name: name.text.clone(), columns, metadata, primary_key, options };
+    let table = Table {
+        name: name.text.clone(),
+        columns,
+        metadata,
+        primary_key,
+        options,
+        is_managed: syntax.is_managed,
+        enforces_key: syntax.enforces_key,
+        is_single_row: false,
+        distribution: syntax.distribution.clone(),
+    };
     tables::check(&table).map_err(|error| {
         let mut quoted = error.cause().split(['`', '\'']).skip(1).step_by(2);
         let option = quoted
@@ -133,7 +149,7 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
 
 /// Merges in the table that `LIKE` names.
 pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSyntax> {
-    let Some((like, choices)) = &own.like else { return Ok(own.clone()) };
+    let Some((like, choices)) = own.like.as_deref() else { return Ok(own.clone()) };
     let Entry::Table(base) = catalog.find(like)? else {
         return Err(invalid(format!("LIKE needs a table, but `{}` is a view", like.text)).at(like.location()));
     };
@@ -152,13 +168,23 @@ pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSynta
     };
     let named = |text: &str| Name { text: text.to_owned(), ..like.clone() };
     let (mut merged, mut added) = (TableSyntax { columns: Vec::new(), like: None, ..own.clone() }, own.columns.clone());
+    // A table of the grid is one by its lack of a connector, and only such a table has defaults and lengths.
+    let takes_options = choice(Feature::Options) != Inherit::Excluding;
+    merged.is_managed = takes_options && base.table.is_managed;
+    merged.enforces_key = takes_options && base.table.enforces_key;
     for (column, computed) in &base.columns {
         let ty = column.ty.clone();
+        let declared = base.table.column(&column.name).map(|it| it.details.clone()).unwrap_or_default();
+        let details = if takes_options { declared } else { Details::with_instants(&declared.instants) };
         let (feature, kind) = match (computed, base.metadata(&column.name).cloned()) {
             (Some(sql), _) => (Feature::Generated, ColumnKind::Computed(Query::parse_expression(sql)?)),
-            (None, Some((key, is_virtual))) => (Feature::Metadata, ColumnKind::Metadata { ty, key, is_virtual }),
+            (None, Some((key, is_virtual))) => {
+                (Feature::Metadata, ColumnKind::Metadata { ty, key, is_virtual, details })
+            }
             (None, None) => {
-                merged.columns.push((named(&column.name), ColumnKind::Physical { ty, nullable: column.nullable }));
+                merged
+                    .columns
+                    .push((named(&column.name), ColumnKind::Physical { ty, nullable: column.nullable, details }));
                 continue;
             }
         };
@@ -179,16 +205,12 @@ pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSynta
     {
         merged.primary_key = base.primary_key().into_iter().map(named).collect();
     }
+    if base.table.distribution.is_some() && takes(Feature::Distribution, own.distribution.is_some(), "a distribution")?
+    {
+        merged.distribution.clone_from(&base.table.distribution);
+    }
     for (key, value) in &base.table.options {
-        // This is a part of a column's type.
-        if let Some(column) = key.strip_prefix(tables::managed::ZONED) {
-            let has = |table: &TableSyntax| table.columns.iter().any(|(name, _)| name.text == column);
-            let is_inherited = has(&merged) && !has(own) && own.options.iter().all(|(own, _)| own.text != *key);
-            merged.options.extend(is_inherited.then(|| (named(key), value.clone())));
-            continue;
-        }
         let (feature, has_own) = match key.as_str() {
-            tables::DISTRIBUTION => (Feature::Distribution, own.options.iter().any(|(own, _)| own.text == *key)),
             PARTITION_KEYS => (Feature::Partitions, !own.partition_keys.is_empty()),
             _ => (Feature::Options, own.options.iter().any(|(own, _)| option_of(&own.text) == option_of(key))),
         };

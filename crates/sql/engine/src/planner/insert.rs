@@ -42,7 +42,7 @@ pub(super) fn lower(
     let columns: Vec<Column> = table.written().into_iter().map(|index| table.columns[index].clone()).collect();
     let is_omitted =
         |column: &&Column| !insert.columns.is_empty() && insert.columns.iter().all(|it| it.text != column.name);
-    if let Some(column) = columns.iter().filter(is_omitted).find(|it| managed::default_of(&table, &it.name).is_some()) {
+    if let Some(column) = columns.iter().filter(is_omitted).find(|it| it.details.default.is_some()) {
         let cause = format!("a job does not compute the default of the column `{}`", column.name);
         return Err(refuse(cause, "select a value for it").at(name.location()));
     }
@@ -86,7 +86,7 @@ fn static_values(insert: &Insert, table: &Table, partition: &[(String, String)])
 
 fn check_target(table: &Table, is_updating: bool) -> Result<()> {
     let capabilities = tables::capabilities(table)?;
-    if table.options.contains_key(tables::DISTRIBUTION) && !managed::is_map(table) {
+    if table.distribution.is_some() && !managed::is_map(table) {
         return Err(refuse(
             format!("`{}` is DISTRIBUTED, but the {} connector has no buckets", table.name, table.connector()),
             "remove the clause with ALTER TABLE ... DROP DISTRIBUTION",

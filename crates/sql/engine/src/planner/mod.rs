@@ -58,7 +58,6 @@ use environment::Environment;
 use keystead_sql_batch::corrections::scopes;
 use keystead_sql_streaming::data::instants;
 use keystead_sql_streaming::functions::zones::{Zone, typing};
-use keystead_sql_streaming::plan::zones;
 use keystead_stream::Result;
 use lower::Graph;
 use resolve::Resolver;
@@ -135,7 +134,7 @@ fn collect<'q>(
     Ok(query)
 }
 
-/// The options that say which of the columns that store a query's result are `TIMESTAMP_LTZ`.
+/// The masks of instants of the columns that store a query's result, by name. Those without any are left out.
 pub(crate) fn zoned_columns(
     query: &Query,
     columns: &[Column],
@@ -151,7 +150,10 @@ pub(crate) fn zoned_columns(
         let mut resolver = Resolver::new(&environment, catalog, &tables);
         resolver.columns(query)?;
         let typed = columns.iter().zip(&resolver.result);
-        Ok(typed.filter_map(|(it, ty)| zones::column_option(&it.name, ty.is_nested(), &instants::mask(ty))).collect())
+        Ok(typed
+            .filter(|(_, ty)| instants::has_any(ty))
+            .map(|(it, ty)| (it.name.clone(), instants::mask(ty)))
+            .collect())
     });
     // Some queries are accepted only in UTC.
     if functions.zone().is_some() { found } else { Ok(found.unwrap_or_default()) }

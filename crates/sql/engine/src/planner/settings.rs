@@ -1,6 +1,7 @@
 //! The settings of `SET` that affect plans.
 
 use super::changelogs;
+use crate::data::Details;
 use crate::plan::{FORMAT, Frame, Node, Op, Plan, Scan};
 use crate::syntax::{refuse, unknown};
 use crate::tables::writers::Writers;
@@ -185,6 +186,7 @@ impl Settings {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         for node in &mut nodes {
             zones::tidy(&mut node.op);
+            node.columns.iter_mut().for_each(|column| column.details = Details::default());
             if let Op::Scan(Scan { table, .. }) = &mut node.op {
                 self.keep_skipping_arrays(table);
             }

@@ -4,7 +4,7 @@ use super::planned;
 use crate::batch::{self, KEY_COLUMN};
 use crate::budget::Budget;
 use crate::catalog::Entry;
-use crate::data::{Column, SqlType};
+use crate::data::{Column, DefaultValue, SqlType};
 use crate::session::{Resource, Role, Session, Shared, is_streamed};
 use crate::syntax::on_large_stack;
 use crate::tables::{MapFormat, managed};
@@ -145,23 +145,18 @@ fn object(shared: &Shared, entry: Entry) -> Result<Object> {
                 if is_map { Resource::Map(MapFormat::new(&entry.table)?.map().to_owned()) } else { Resource::Grid };
             let key = entry.primary_key().into_iter().map(str::to_owned).collect();
             let is_writable = shared.host.allows(Role::Write, &resource);
-            let default = |column: &Column| {
-                Some((column.name.clone(), managed::default_of(&entry.table, &column.name)?.to_owned()))
-            };
-            let (serials, defaults): (BTreeMap<_, _>, _) =
-                entry.table.columns.iter().filter_map(default).partition(|(_, value)| value == managed::SERIAL);
-            let names = entry.table.columns.iter().map(|column| column.name.clone());
-            let zoned = names.filter(|name| managed::is_zoned(&entry.table, name)).collect();
-            let identities = serials.into_keys().collect();
-            return Ok(Object {
-                columns: entry.columns,
-                key,
-                defaults,
-                identities,
-                zoned,
-                is_writable,
-                ..Object::default()
-            });
+            let mut object = Object { key, is_writable, ..Object::default() };
+            for Column { name, details, .. } in &entry.table.columns {
+                match &details.default {
+                    Some(DefaultValue::Serial) => object.identities.extend([name.clone()]),
+                    Some(DefaultValue::Expression(text)) => object.defaults.extend([(name.clone(), text.clone())]),
+                    None => {}
+                }
+                if !details.instants.is_empty() && managed::is_zoned(&entry.table, name) {
+                    object.zoned.extend([name.clone()]);
+                }
+            }
+            return Ok(Object { columns: entry.columns, ..object });
         }
     };
     Ok(Object { kind, columns: stored(view.columns), query: Some(view.query), ..Object::default() })

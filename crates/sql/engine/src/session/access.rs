@@ -67,6 +67,7 @@ pub(super) fn is_unchanged(used: &Table, stored: &Table) -> bool {
     let essence = |table: &Table| {
         let mut table = table.clone();
         crate::tables::changelog::unmark(&mut table);
+        keystead_sql_streaming::plan::zones::forget_instants(&mut table);
         table.options.retain(|name, _| !name.starts_with(WATERMARK_OPTIONS) && !name.ends_with("json.read-arrays"));
         table
     };

@@ -9,7 +9,7 @@ use super::{Error, Objects, Outcome, Result, Session, is_streamed};
 use crate::batch::{Batch, at_run_time};
 use crate::catalog::databases::key_of;
 use crate::catalog::{Entry, TableEntry};
-use crate::data::{Column, SqlType};
+use crate::data::{Column, Details, SqlType};
 use crate::planner::piped::Piped;
 use crate::planner::{self, Parameter, Reads, Tables};
 use crate::syntax::{Insert, Query, Statement, Write, on_large_stack, quoted};
@@ -23,7 +23,6 @@ use keystead_sql_batch::{Batches, Producer, RunGraph, batch_of, graph_job, spool
 use keystead_sql_streaming::batch::piped::events;
 use keystead_sql_streaming::budget::{self, size};
 use keystead_sql_streaming::data::instants;
-use keystead_sql_streaming::plan::zones;
 use keystead_sql_streaming::tables::feed;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::windows::Zone;
@@ -182,14 +181,17 @@ impl Session {
         Box::pin(whole).await.map_err(|own| other.unwrap_or(own))
     }
 
-    /// The options that say which of the columns that store a batch query's result are `TIMESTAMP_LTZ`.
+    /// As [`planner::zoned_columns`], for a batch query.
     pub(super) async fn zoned_columns(&self, query: &Query, objects: &Objects) -> Result<BTreeMap<String, String>> {
         // Types are the same in all zones but UTC.
         let mut objects = objects.clone();
         objects.functions = objects.functions.in_zone(Some(Zone::fixed(60)));
         let plan = self.batch(query, &objects, &[]).await?.optimized(query, &[])?;
         let fields = plan.schema().fields().iter().map(|field| (field.name(), field.data_type()));
-        Ok(fields.filter_map(|(name, ty)| zones::column_option(name, ty.is_nested(), &instants::mask(ty))).collect())
+        Ok(fields
+            .filter(|(_, ty)| instants::has_any(ty))
+            .map(|(name, ty)| (name.clone(), instants::mask(ty)))
+            .collect())
     }
 
     /// The inserts of a statement, if they are batch queries.
@@ -249,13 +251,12 @@ impl Session {
 
     /// The pipeline that casts and writes rows as a streaming `INSERT` does.
     fn plan_writer(&self, insert: &Insert, rows: &Schema, objects: &Objects) -> Result<Permitted> {
-        let (mut columns, mut options) = (Vec::new(), vec![("connector".to_owned(), feed::CONNECTOR.to_owned())]);
+        let mut table = Table { name: FED.to_owned(), ..Table::default() };
+        table.set_option("connector", feed::CONNECTOR);
         for (at, ty) in rows.fields().iter().map(|field| field.data_type()).enumerate() {
-            options.extend(zones::column_option(&format!("c{at}"), ty.is_nested(), &instants::mask(ty)));
-            columns.push(Column::new(format!("c{at}"), SqlType::from_arrow(ty)?));
+            let column = Column::new(format!("c{at}"), SqlType::from_arrow(ty)?);
+            table.columns.push(Column { details: Details::with_instants(&instants::mask(ty)), ..column });
         }
-        let (name, options) = (FED.to_owned(), options.into_iter().collect());
-        let table = Table { name, columns, metadata: Vec::new(), primary_key: Vec::new(), options };
         let (mut objects, mut query) =
             (objects.clone(), on_large_stack(|| Query::parse(&format!("SELECT * FROM `{FED}`")))?);
         objects.catalog.entries.insert(FED.to_owned(), Entry::Table(TableEntry::of_stored(table)));

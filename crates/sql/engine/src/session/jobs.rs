@@ -139,8 +139,7 @@ impl Session {
             // The block's earlier writes would overwrite these rows at its commit.
             let has_writes = host.transaction.as_ref().is_some_and(|transaction| transaction.has_writes());
             let needs_block = |table: &tables::Table| {
-                tables::managed::is_managed(table)
-                    || has_writes && tables::managed::is_map(table) && !table.primary_key.is_empty()
+                table.is_managed || has_writes && tables::managed::is_map(table) && !table.primary_key.is_empty()
             };
             let is_table = |node: &Node| matches!(&node.op, Op::Insert(table) if needs_block(table));
             if host.transaction.is_some() && plan.nodes.iter().any(is_table) {

@@ -33,6 +33,8 @@ pub use error::{ACCESS_DENIED, Error, Result};
 pub(crate) use guard::Guard;
 pub use host::{Entries, Entry, Host, Job, Lease, MapInfo, Outputs, SYSTEM_TABLES, Source};
 pub(crate) use objects::Objects;
+#[cfg(test)]
+pub(crate) use objects::Stored;
 pub(crate) use outcome::{Outcome, Rows};
 pub(crate) use statements::{Session, is_streamed};
 

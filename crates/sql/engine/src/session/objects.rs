@@ -5,30 +5,29 @@ use super::statements::is_streaming;
 use super::views::Contents;
 use super::{Error, Outcome, Resource, Result, Role, Session};
 use crate::catalog::databases::Database;
-use crate::catalog::{Catalog, Entry, TableEntry};
+use crate::catalog::{Catalog, Entry};
 use crate::data::Column;
 use crate::functions::Functions;
-use crate::planner;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
 use crate::tables::{Table, managed};
+use crate::{migrate, planner};
 use keystead_index::Definition as Index;
-use keystead_sql_streaming::plan::zones;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 /// The stored definition of one object.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Stored {
+pub(crate) struct Stored {
     format: u32,
-    pub(super) entry: Entry,
+    pub(crate) entry: Entry,
     /// The map that holds a materialized view's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) result: Option<Table>,
+    pub(crate) result: Option<Table>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) contents: Option<Contents>,
     /// The tables and views of the grid that a materialized view follows.
@@ -43,18 +42,13 @@ pub(super) struct Stored {
     /// Every peer reads this member, also one without SQL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) indexes: Vec<Index>,
-    /// The options for the `TIMESTAMP_LTZ` columns of its table or result.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) zoned: BTreeMap<String, String>,
     /// The time zone of a materialized view's job, unless it is UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) zone: Option<String>,
 }
 
 impl Stored {
-    pub(super) fn new(mut entry: Entry, result: Option<Table>) -> Self {
-        let zoned =
-            if let Entry::Table(it) = &mut entry { zones::take_columns(&mut it.table) } else { BTreeMap::new() };
+    pub(super) fn new(entry: Entry, result: Option<Table>) -> Self {
         Stored {
             format: FORMAT,
             entry,
@@ -64,7 +58,6 @@ impl Stored {
             redis_prefix: None,
             created_ms: None,
             indexes: Vec::new(),
-            zoned,
             zone: None,
         }
     }
@@ -82,17 +75,25 @@ impl Stored {
     }
 
     fn is_managed(&self) -> bool {
-        matches!(&self.entry, Entry::Table(entry) if managed::is_managed(&entry.table))
+        matches!(&self.entry, Entry::Table(entry) if entry.table.is_managed)
     }
 
-    fn decode(name: &str, text: &str) -> Result<Stored> {
-        serde_json::from_str(text).ok().filter(|stored: &Stored| stored.format == FORMAT).ok_or_else(|| {
+    pub(crate) fn decode(name: &str, text: &str) -> Result<Stored> {
+        let read = || {
+            let mut stored: Stored = serde_json::from_str(text).ok()?;
+            if stored.format != FORMAT {
+                migrate::definitions::convert(stored.format, text, &mut stored.entry, stored.result.as_mut())?;
+                stored.format = FORMAT;
+            }
+            Some(stored)
+        };
+        read().ok_or_else(|| {
             Error::new(ErrorKind::Fatal, format!("the definition of {name} cannot be read"), "upgrade this peer")
         })
     }
 
     /// A definition that could not be read back would make the whole catalogue unreadable.
-    pub(super) fn encode(&self) -> Result<String> {
+    pub(crate) fn encode(&self) -> Result<String> {
         let text = serde_json::to_string(self).ok().filter(|text| Stored::decode("", text).is_ok());
         text.ok_or_else(|| Error::invalid("the definition cannot be stored", "nest its types less deeply"))
     }
@@ -166,17 +167,14 @@ impl Session {
         let (mut catalog, mut results, mut following) = (Catalog::default(), BTreeMap::new(), BTreeMap::new());
         let mut indexes = BTreeMap::new();
         for (name, text) in definitions.iter().filter(|(name, _)| !self.state.temporary.contains_key(*name)) {
-            let Stored { mut entry, mut result, zoned, follows, indexes: own, .. } = Stored::decode(name, text)?;
-            if let (Entry::Table(TableEntry { table, .. }), _) | (_, Some(table)) = (&mut entry, &mut result) {
-                table.options.extend(zoned);
-            }
+            let Stored { entry, result, follows, indexes: own, .. } = Stored::decode(name, text)?;
             indexes.extend((!own.is_empty()).then(|| (name.clone(), own)));
             following.extend((!follows.is_empty()).then(|| (name.clone(), follows)));
             catalog.entries.insert(name.clone(), entry);
             results.extend(result.map(|table| (name.clone(), table)));
         }
         catalog.entries.extend(self.state.temporary.clone());
-        let is_zoned = |table: &Table| table.options.keys().any(|key| key.starts_with(managed::ZONED));
+        let is_zoned = |table: &Table| table.columns.iter().any(|column| !column.details.instants.is_empty());
         let has_zones = catalog.entries.values().any(|entry| matches!(entry, Entry::Table(it) if is_zoned(&it.table)));
         let functions = self.callable().in_zone(self.zone());
         Ok(Objects {
@@ -264,7 +262,7 @@ impl Session {
         }
         // `LIKE` copies options, passwords included, into a session that the client carries.
         if let Definition::Table(syntax) = &create.definition
-            && let Some((like, _)) = &syntax.like
+            && let Some((like, _)) = syntax.like.as_deref()
         {
             self.check_definition(&like.text, objects.catalog.find(like)?, &objects.catalog)?;
         }
@@ -276,7 +274,7 @@ impl Session {
             self.check_secrets(entry.table.clone()).await?;
         }
         if let Entry::Table(entry) = &entry
-            && managed::is_managed(&entry.table)
+            && entry.table.is_managed
         {
             self.create_managed(create, entry).await?;
         } else if create.temporary {
@@ -363,21 +361,12 @@ mod tests {
     use super::*;
 
     const GOLDEN: &str = concat!(
-        r#"{"format":1,"entry":{"table":{"table":{"name":"t","columns":[{"name":"id","ty":"int","nullable":true"#,
+        r#"{"format":2,"entry":{"table":{"table":{"name":"t","columns":[{"name":"id","ty":"int","nullable":true"#,
         r#"},{"name":"ts","ty":{"timestamp":3},"nullable":true}],"metadata":[],"primary_key":[],"options":{"con"#,
         r#"nector":"datagen"}},"columns":[[{"name":"id","ty":"int","nullable":true},null],[{"name":"ts","ty":{""#,
         r#"timestamp":3},"nullable":true},null],[{"name":"twice","ty":"int","nullable":true},"id * 2"]],"waterm"#,
         r#"ark":["ts","ts"]}}}"#,
     );
-
-    #[test]
-    fn an_instant_is_stored_beside_the_entry() {
-        let text = "CREATE TABLE t (id INT, ts TIMESTAMP_LTZ(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
-        let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
-        let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
-        let golden = [&GOLDEN[..GOLDEN.len() - 1], r#","zoned":{"zoned.ts":"true"}}"#].concat();
-        assert_eq!(Stored::new(entry, None).encode(), Ok(golden));
-    }
 
     #[test]
     fn a_stored_definition_has_golden_text() {
@@ -387,6 +376,6 @@ mod tests {
         let stored = Stored::new(entry, None);
         assert_eq!(stored.encode().expect("encodes"), GOLDEN);
         assert_eq!(Stored::decode("t", GOLDEN), Ok(stored));
-        assert!(Stored::decode("t", &GOLDEN.replace(r#""format":1"#, r#""format":2"#)).is_err());
+        assert!(Stored::decode("t", &GOLDEN.replace(r#""format":2"#, r#""format":3"#)).is_err());
     }
 }

@@ -16,6 +16,7 @@ use crate::planner;
 use crate::syntax::{Create, Definition, Query, Statement};
 use crate::tables::{self, Table};
 use keystead_sql_streaming::evolution::{Output, RECOVERY_PATH};
+use keystead_sql_streaming::plan::zones;
 use keystead_stream::engine::savepoint::Purpose;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -52,9 +53,11 @@ pub(super) struct Contents {
 fn is_savepoint_of(savepoint: &Savepoint, view: &Stored) -> bool {
     let Some((saved, job::SavedPlan { plan, .. })) = &savepoint.job else { return false };
     let arguments: serde_json::Value = serde_json::from_str(&saved.arguments).unwrap_or_default();
+    let mut written = view.result.clone();
+    written.iter_mut().for_each(zones::forget_instants);
     // A view that follows the grid could not undo what it wrote after an earlier savepoint.
     (view.follows.is_empty() || saved.purpose == Purpose::Stop)
-        && plan.nodes.last().map(|end| end.op.clone()) == view.result.clone().map(Op::Insert)
+        && plan.nodes.last().map(|end| end.op.clone()) == written.map(Op::Insert)
         && view.contents.as_ref().is_none_or(|contents| {
             contents.plan == job::checksum(&arguments) && contents.run.is_none_or(|run| arguments[job::RUN] == run)
         })
@@ -73,13 +76,13 @@ pub(super) fn write_to_map(plan: &mut Plan, name: &str, entry: &Entry) -> Result
     let last = plan.nodes.last_mut().ok_or_else(|| Error::invalid("the view has no plan", ""))?;
     let options = [("connector", MAP_CONNECTOR), ("map", name), ("key.format", "json")];
     let is_single = follows_grid && last.unique_key.as_ref().is_some_and(Vec::is_empty);
-    let options = options.into_iter().chain(is_single.then_some((tables::managed::SINGLE_ROW, "true")));
     let table = Table {
         name: name.to_owned(),
         columns: entry.columns(),
-        metadata: Vec::new(),
         primary_key: last.unique_key.clone().unwrap_or_default(),
-        options: options.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        options: options.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        is_single_row: is_single,
+        ..Table::default()
     };
     tables::check(&table)?;
     last.op = Op::Insert(table);
@@ -154,7 +157,10 @@ impl Session {
         }
         let (columns, mut stored) = (entry.columns(), Stored::new(entry, Some(table)));
         stored.zone = self.zone().map(|zone| zone.to_string());
-        stored.zoned = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions)?;
+        let masks = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions)?;
+        for column in stored.result.iter_mut().flat_map(|table| &mut table.columns) {
+            column.details.instants = masks.get(&column.name).cloned().unwrap_or_default();
+        }
         stored.follows = followed_tables(&plan).into_iter().map(|table| table.name.clone()).collect();
         let mut plan = self.shared.host.permit(plan, |_| false)?;
         plan.fingerprint = planned.fingerprint;

@@ -2,7 +2,6 @@
 
 use super::cursor::Cursor;
 use super::{CatalogStatement, Name, ObjectKind, Query, Statement, TableSyntax, statements, table};
-use crate::tables::DISTRIBUTION;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use keystead_stream::Result;
 
@@ -26,6 +25,8 @@ pub(crate) enum Change {
     DropColumn(Name, bool),
     DropKey,
     DropWatermark,
+    /// Sets or removes the text behind `DISTRIBUTED`.
+    Distribution(Option<String>),
     RenameColumn(Name, Name),
     Set(Name, String),
     Reset(String),
@@ -79,11 +80,11 @@ fn changes(cursor: &mut Cursor<'_>) -> Result<Vec<Change>> {
         // The primary key is a table's only constraint.
         "DROP" if cursor.eat("CONSTRAINT") => cursor.name().map(|_| Change::DropKey)?,
         "DROP" if cursor.eat("WATERMARK") => Change::DropWatermark,
-        "DROP" if cursor.eat("DISTRIBUTION") => Change::Reset(DISTRIBUTION.to_owned()),
+        "DROP" if cursor.eat("DISTRIBUTION") => Change::Distribution(None),
         "DROP" if cursor.eat("COLUMN IF EXISTS") || cursor.eat("IF EXISTS") => Change::DropColumn(cursor.name()?, true),
         "DROP" => Change::DropColumn(column(cursor)?, false),
         _ if cursor.sees("DISTRIBUTION BY") || cursor.sees("DISTRIBUTION INTO") => {
-            table::distribution(cursor).map(|(key, value)| Change::Set(key, value))?
+            Change::Distribution(Some(table::distribution(cursor)?))
         }
         _ if is_list => return cursor.list(|cursor| put(cursor, verb == "ADD")),
         _ => put(cursor, verb == "ADD")?,

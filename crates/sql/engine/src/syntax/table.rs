@@ -4,10 +4,8 @@ use super::cursor::Cursor;
 use super::names::{Name, invalid, position};
 use super::query::Query;
 use super::types;
-use crate::data::SqlType;
-use crate::tables::managed;
+use crate::data::{DefaultValue, Details, SqlType};
 use datafusion::sql::sqlparser::tokenizer::Token;
-use keystead_sql_streaming::plan::zones;
 use keystead_stream::Result;
 
 /// The most columns of a table.
@@ -15,6 +13,9 @@ pub(crate) const MAX_COLUMNS: usize = 1_000;
 const SERIALS: [(&str, SqlType); 3] =
     [("SMALLSERIAL", SqlType::SmallInt), ("SERIAL", SqlType::Int), ("BIGSERIAL", SqlType::BigInt)];
 const UNCHECKED: [&str; 4] = ["UNIQUE", "CHECK", "REFERENCES", "FOREIGN"];
+
+/// The table behind `LIKE`, and what is taken of it.
+type Like = (Name, Vec<(Inherit, Feature)>);
 
 /// A table as it was written.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +25,12 @@ pub struct TableSyntax {
     pub(crate) watermark: Option<Box<(Name, Query)>>,
     pub(crate) partition_keys: Vec<Name>,
     pub(crate) options: Vec<(Name, String)>,
-    pub(crate) like: Option<(Name, Vec<(Inherit, Feature)>)>,
+    /// The text behind `DISTRIBUTED`.
+    pub(crate) distribution: Option<String>,
+    /// Whether it names no connector.
+    pub(crate) is_managed: bool,
+    pub(crate) enforces_key: bool,
+    pub(crate) like: Option<Box<Like>>,
     pub(crate) postgres: Box<PostgresMeaning>,
 }
 
@@ -34,18 +40,17 @@ pub(crate) struct PostgresMeaning {
     is_key_unenforced: bool,
     /// The columns whose type's name means a wider type in Postgres.
     wider: Vec<(usize, SqlType)>,
-    /// The options for what a type leaves out: the length of text, and the time zone of a timestamp.
-    details: Vec<(Name, String)>,
+    /// The columns whose type limits their characters.
+    lengths: Vec<(usize, u64)>,
 }
 
 impl TableSyntax {
-    /// With those for its `TIMESTAMP_LTZ` columns, which every table takes.
-    pub(crate) fn all_options(&self) -> impl Iterator<Item = &(Name, String)> {
-        self.postgres.details.iter().filter(|(key, _)| key.text.starts_with(managed::ZONED)).chain(&self.options)
-    }
-
     pub(crate) fn type_as_postgres(&mut self) {
-        self.options.append(&mut self.postgres.details);
+        for (at, length) in self.postgres.lengths.drain(..) {
+            if let ColumnKind::Physical { details, .. } = &mut self.columns[at].1 {
+                details.max_length = Some(length);
+            }
+        }
         for (at, wider) in self.postgres.wider.drain(..) {
             if let ColumnKind::Physical { ty, .. } = &mut self.columns[at].1 {
                 *ty = wider;
@@ -56,8 +61,8 @@ impl TableSyntax {
 
 #[derive(Clone, Debug)]
 pub(crate) enum ColumnKind {
-    Physical { ty: SqlType, nullable: bool },
-    Metadata { ty: SqlType, key: String, is_virtual: bool },
+    Physical { ty: SqlType, nullable: bool, details: Details },
+    Metadata { ty: SqlType, key: String, is_virtual: bool, details: Details },
     Computed(Query),
 }
 
@@ -88,7 +93,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
     }
     comment(cursor)?;
     if cursor.sees("DISTRIBUTED") {
-        table.options.push(distribution(cursor)?);
+        table.distribution = Some(distribution(cursor)?);
     }
     if cursor.eat("PARTITIONED BY") {
         table.partition_keys = cursor.list(Cursor::name)?;
@@ -97,7 +102,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
         table.options.extend(cursor.options(true)?);
     }
     if cursor.eat("LIKE") {
-        table.like = Some((cursor.object_name()?, like_options(cursor)?));
+        table.like = Some(Box::new((cursor.object_name()?, like_options(cursor)?)));
     }
     // Flink's lookups in files need these former names.
     if table.options.iter().any(|(key, value)| key.text == "connector.type" && value == "filesystem") {
@@ -106,9 +111,9 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TableSyntax> {
         }
     }
     if table.like.is_none() && table.options.iter().all(|(key, _)| key.text != "connector") {
-        let unenforced = table.postgres.is_key_unenforced.then_some((managed::KEY_ENFORCED, "false"));
-        let implied = [("connector", "keystead"), (managed::MANAGED, "true")].into_iter().chain(unenforced);
-        table.options.extend(implied.map(|(key, value)| (Name::new(key, cursor.here()), value.to_owned())));
+        table.options.push((Name::new("connector", cursor.here()), "keystead".to_owned()));
+        table.is_managed = true;
+        table.enforces_key = !table.postgres.is_key_unenforced;
         table.type_as_postgres();
     }
     Ok(table)
@@ -118,9 +123,9 @@ pub(super) fn comment(cursor: &mut Cursor<'_>) -> Result<String> {
     if cursor.eat("COMMENT") { cursor.string() } else { Ok(String::new()) }
 }
 
-/// Reads `DISTRIBUTED` or `DISTRIBUTION` and its clause, as an option.
-pub(super) fn distribution(cursor: &mut Cursor<'_>) -> Result<(Name, String)> {
-    let key = Name { text: crate::tables::DISTRIBUTION.to_owned(), ..cursor.name()? };
+/// Reads `DISTRIBUTED` or `DISTRIBUTION` and its clause, and returns the text of that.
+pub(super) fn distribution(cursor: &mut Cursor<'_>) -> Result<String> {
+    cursor.name()?;
     let (before, has_keys) = (cursor.rest, cursor.choose(&["BY", "INTO"])? == "BY");
     if has_keys {
         let _ = cursor.eat("HASH") || cursor.eat("RANGE");
@@ -129,7 +134,7 @@ pub(super) fn distribution(cursor: &mut Cursor<'_>) -> Result<(Name, String)> {
     if !has_keys || cursor.eat("INTO") {
         cursor.number().and_then(|_| cursor.expect("BUCKETS"))?;
     }
-    Ok((key, cursor.text[before[0].bytes.start..before[before.len() - cursor.rest.len() - 1].bytes.end].to_owned()))
+    Ok(cursor.text[before[0].bytes.start..before[before.len() - cursor.rest.len() - 1].bytes.end].to_owned())
 }
 
 pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Result<()> {
@@ -153,22 +158,21 @@ pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Resul
     let kind = if cursor.eat("AS") {
         ColumnKind::Computed(expression(cursor)?)
     } else if let Some((_, ty)) = SERIALS.into_iter().find(|(word, _)| cursor.eat(word)) {
-        table.options.push((option_of(managed::DEFAULT, &name), managed::SERIAL.to_owned()));
-        constraints(cursor, table, &name)?;
-        ColumnKind::Physical { ty, nullable: false }
+        let mut details = Details { default: Some(DefaultValue::Serial), ..Details::default() };
+        constraints(cursor, table, &name, &mut details)?;
+        ColumnKind::Physical { ty, nullable: false, details }
     } else {
         let is_bare = cursor.rest.get(1).is_none_or(|next| next.token != Token::LParen);
         let is_real = cursor.sees("REAL") || cursor.sees("FLOAT4");
         let before = cursor.rest;
         let (ty, nullable, mask) = types::parse(cursor)?;
-        let zoned = zones::column_option(&name.text, ty.is_nested(), &mask);
-        table.postgres.details.extend(zoned.map(|(text, value)| (Name { text, ..name.clone() }, value)));
+        let mut details = Details::with_instants(&mask);
         let words = &before[..before.len() - cursor.rest.len()];
         match ty {
             SqlType::String => {
                 for word in words {
                     if let Token::Number(digits, _) = &word.token {
-                        table.postgres.details.push((option_of(managed::LENGTH, &name), digits.clone()));
+                        table.postgres.lengths.extend(digits.parse().ok().map(|length| (table.columns.len(), length)));
                     }
                 }
             }
@@ -180,21 +184,25 @@ pub(super) fn element(cursor: &mut Cursor<'_>, table: &mut TableSyntax) -> Resul
         }
         if cursor.eat("METADATA") {
             let key = if cursor.eat("FROM") { cursor.string()? } else { name.text.clone() };
-            ColumnKind::Metadata { ty, key, is_virtual: cursor.eat("VIRTUAL") }
+            ColumnKind::Metadata { ty, key, is_virtual: cursor.eat("VIRTUAL"), details }
         } else {
-            ColumnKind::Physical { ty, nullable: constraints(cursor, table, &name)? && nullable }
+            let nullable = constraints(cursor, table, &name, &mut details)? && nullable;
+            ColumnKind::Physical { ty, nullable, details }
         }
     };
     table.columns.push((name, kind));
     comment(cursor).map(drop)
 }
 
-fn option_of(prefix: &str, column: &Name) -> Name {
-    Name { text: format!("{prefix}{}", column.text), ..column.clone() }
+fn set_default(details: &mut Details, default: DefaultValue, column: &Name) -> Result<()> {
+    match details.default.replace(default) {
+        Some(_) => Err(invalid(format!("the column `{}` has two defaults", column.text)).at(column.location())),
+        None => Ok(()),
+    }
 }
 
 /// Reads what follows a column's type. Returns whether it allows `NULL`.
-fn constraints(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: &Name) -> Result<bool> {
+fn constraints(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: &Name, details: &mut Details) -> Result<bool> {
     let mut nullable = true;
     loop {
         if cursor.sees("PRIMARY") || cursor.sees("CONSTRAINT") {
@@ -202,13 +210,13 @@ fn constraints(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: &Name) 
         } else if cursor.eat("NOT NULL") {
             nullable = false;
         } else if cursor.eat("GENERATED BY DEFAULT AS IDENTITY") {
-            table.options.push((option_of(managed::DEFAULT, column), managed::SERIAL.to_owned()));
+            set_default(details, DefaultValue::Serial, column)?;
             nullable = false;
         } else if cursor.eat("DEFAULT") {
             let ends = ["NOT", "PRIMARY", "CONSTRAINT", "COMMENT"];
             let value =
                 cursor.take_until(|next| next.token == Token::Comma || next.is_any(&ends) || next.is_any(&UNCHECKED));
-            table.options.push((option_of(managed::DEFAULT, column), Query::of_expression(cursor.text, value)?.text));
+            set_default(details, DefaultValue::Expression(Query::of_expression(cursor.text, value)?.text), column)?;
         } else {
             return refuse_constraint(cursor).map(|()| nullable);
         }

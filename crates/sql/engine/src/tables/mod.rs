@@ -10,7 +10,7 @@ pub use keystead_sql_streaming::tables::secrets;
 #[cfg(test)]
 use keystead_sql_streaming::tables::values;
 pub use keystead_sql_streaming::tables::{Capabilities, MapFormat, Table};
-pub(crate) use keystead_sql_streaming::tables::{DISTRIBUTION, changelog, holds_secret, managed, writers};
+pub(crate) use keystead_sql_streaming::tables::{changelog, holds_secret, managed, writers};
 
 use crate::plan::Plan;
 use keystead_sql_streaming::tables as streaming;

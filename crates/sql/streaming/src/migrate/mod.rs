@@ -2,6 +2,8 @@
 
 mod tables;
 
+pub use tables::table;
+
 use crate::plan::{FORMAT, Plan};
 
 /// A stored plan in today's format; `None` if its format is unknown.

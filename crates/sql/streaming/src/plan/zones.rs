@@ -5,11 +5,10 @@
 
 use super::{LookupJoin, Op, Plan, Scan};
 use crate::data::{Column, instants};
-use crate::tables::{Table, managed};
+use crate::tables::Table;
 use arrow::datatypes::DataType;
 use keystead_stream::engine::windows::Zone;
 use keystead_stream::{Error, ErrorKind, Result};
-use std::collections::BTreeMap;
 
 /// Only the planner sets it.
 const WINDOW_ZONE: &str = "scan.watermark.time-zone";
@@ -22,8 +21,8 @@ pub fn set(scan: &mut Scan, zone: Option<Zone>) {
 
 /// The type that a column of a table has in a session's zone.
 pub fn column_type(table: &Table, column: &Column, zone: Option<Zone>) -> DataType {
-    let mask = zone.and_then(|_| table.options.get(&[managed::ZONED, &column.name].concat()));
-    instants::masked(&column.ty.to_arrow(), mask.map_or("", |mask| if mask == "true" { "1" } else { mask }), zone)
+    let declared = zone.and_then(|_| table.column(&column.name));
+    instants::masked(&column.ty.to_arrow(), declared.map_or("", |it| &it.details.instants), zone)
 }
 
 /// The type that the connector reads or writes. A time in its metadata is an instant, however it is declared.
@@ -34,27 +33,21 @@ pub fn connector_type(table: &Table, at: usize, zone: Option<Zone>) -> DataType 
     }
 }
 
-/// The option for a column with this mask, if it needs one.
-pub fn column_option(name: &str, is_nested: bool, mask: &str) -> Option<(String, String)> {
-    mask.contains('1').then(|| ([managed::ZONED, name].concat(), if is_nested { mask } else { "true" }.to_owned()))
+/// Forgets which columns are `TIMESTAMP_LTZ` where only the planner needs to know. Connectors hash their columns.
+pub fn forget_instants(table: &mut Table) {
+    // Iceberg has a type of its own for them.
+    if !table.is_managed && table.connector() != "iceberg" {
+        table.columns.iter_mut().for_each(|column| column.details.instants.clear());
+    }
 }
 
-/// Removes and returns the options that say which columns are `TIMESTAMP_LTZ`. Only the planner needs them.
-pub fn take_columns(table: &mut Table) -> BTreeMap<String, String> {
-    let is_managed = managed::is_managed(table);
-    table.options.extract_if(.., |name, _| !is_managed && name.starts_with(managed::ZONED)).collect()
-}
-
-/// Removes the options that a finished plan does not need.
+/// Removes what a finished plan does not need.
 pub fn tidy(op: &mut Op) {
     if let Op::Scan(scan @ Scan { watermark: None, .. }) = op {
         set(scan, None);
     }
-    // Iceberg has a type of its own for `TIMESTAMP_LTZ`.
-    if let Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) = op
-        && table.connector() != "iceberg"
-    {
-        take_columns(table);
+    if let Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) = op {
+        forget_instants(table);
     }
 }
 

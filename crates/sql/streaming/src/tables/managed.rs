@@ -5,25 +5,14 @@ use keystead_connectors::sql::options::IDLE_TIMEOUT;
 use keystead_stream::Result;
 use keystead_stream::engine::Follow;
 
-pub use keystead_connectors::sql::options::{DEFAULT, ZONED};
-
-pub const MANAGED: &str = "managed";
-/// `false` for `PRIMARY KEY ... NOT ENFORCED`.
-pub const KEY_ENFORCED: &str = "key.enforced";
-pub const SERIAL: &str = "SERIAL";
-/// Followed by a column's name. Its value is the most characters that the column takes.
-pub const LENGTH: &str = "length.";
-/// Set for a view with at most one row. It then has a fixed key, so that readers never find two versions or none.
-pub const SINGLE_ROW: &str = "sink.single-row";
-/// The key of that row.
+/// The key of the row of a table that [has a single one](Table::is_single_row).
 pub const SINGLE_KEY: &str = "row";
 /// Names the Redis stream whose entries an append-only table has.
 pub const REDIS_STREAM: &str = "redis.stream";
 const RETENTION: &str = "retention";
 const SHARDS: &str = "shards";
 pub(super) const CLOCK_LAG: &str = "scan.watermark.clock-lag";
-pub(super) const OPTIONS: [&str; 9] =
-    [MANAGED, KEY_ENFORCED, REDIS_STREAM, "default.*", "length.*", "zoned.*", RETENTION, SHARDS, CLOCK_LAG];
+pub(super) const OPTIONS: [&str; 4] = [REDIS_STREAM, RETENTION, SHARDS, CLOCK_LAG];
 const MAX_SHARDS: u64 = 1_024;
 
 /// Whether a table is a map of the grid, managed or not.
@@ -31,17 +20,22 @@ pub fn is_map(table: &Table) -> bool {
     table.connector() == "keystead"
 }
 
-pub fn is_managed(table: &Table) -> bool {
-    is_map(table) && table.option(MANAGED) == Some("true")
-}
-
-/// Whether an `INSERT` of a key that exists is an error. Otherwise it replaces the row.
-pub fn enforces_key(table: &Table) -> bool {
-    is_managed(table) && table.option(KEY_ENFORCED) != Some("false")
+/// Refuses in other tables what only a managed one can have.
+pub(super) fn check(table: &Table) -> Result<()> {
+    if table.is_managed && !is_map(table) {
+        let error = table.invalid("a table of the grid cannot be given a connector");
+        return Err(error.with_remedy("create another table, with LIKE and EXCLUDING OPTIONS to get its columns"));
+    }
+    match table.columns.iter().find(|column| column.details.default.is_some()) {
+        Some(column) if !table.is_managed => Err(table
+            .invalid(format!("the column `{}` has a default, but its table has a connector", column.name))
+            .with_remedy("remove DEFAULT or SERIAL, or create the table without a connector")),
+        _ => Ok(()),
+    }
 }
 
 pub fn is_append_only(table: &Table) -> bool {
-    is_managed(table) && table.primary_key.is_empty()
+    table.is_managed && table.primary_key.is_empty()
 }
 
 /// The number of shards, if the table is append-only.
@@ -62,18 +56,9 @@ pub fn redis_stream(table: &Table) -> Option<&str> {
     table.option(REDIS_STREAM)
 }
 
-pub fn default_of<'a>(table: &'a Table, column: &str) -> Option<&'a str> {
-    table.option(&format!("{DEFAULT}{column}"))
-}
-
-pub fn is_zoned(table: &Table, column: &str) -> bool {
-    is_managed(table) && table.option(&format!("{ZONED}{column}")) == Some("true")
-}
-
-/// The columns that limit their characters, with the limits.
-pub(crate) fn lengths(table: &Table) -> Result<Vec<(usize, u64)>> {
-    let limits = table.physical().iter().map(|column| table.number(&format!("{LENGTH}{}", column.name), 0, u64::MAX));
-    limits.enumerate().filter_map(|(at, limit)| limit.map(|limit| Some((at, limit?))).transpose()).collect()
+/// Whether Postgres clients see a column as `timestamptz`.
+pub fn is_zoned(table: &Table, name: &str) -> bool {
+    table.is_managed && table.column(name).is_some_and(|it| !it.ty.is_nested() && it.details.instants == "1")
 }
 
 fn millis(table: &Table, name: &str) -> Result<Option<u64>> {

@@ -38,10 +38,6 @@ use keystead_connectors::sql::{Access, options};
 use keystead_stream::Result;
 use secrets::Resolver;
 
-/// The option that holds `DISTRIBUTED`. No connector has buckets, so such a table can only be read.
-#[doc(hidden)]
-pub const DISTRIBUTION: &str = "distribution";
-
 /// Whether an option has a secret that listings must not show.
 #[doc(hidden)]
 pub fn holds_secret(name: &str, value: &str) -> bool {
@@ -54,11 +50,9 @@ pub fn check(table: &Table, connectors: Connectors) -> Result<()> {
     let table = &Resolver::placeholders(table);
     let connector = connectors.find(table)?;
     let mut known = connector.options(table)?;
-    known.push(DISTRIBUTION.to_owned());
     known.extend(options::COMMON.map(str::to_owned));
-    let mut named = table.clone();
-    crate::plan::zones::take_columns(&mut named);
-    named.check_option_names(&known)?;
+    managed::check(table)?;
+    table.check_option_names(&known)?;
     table.duration(options::IDLE_TIMEOUT)?;
     table.alignment()?;
     table.choice(options::EMIT_STRATEGY, &["on-event", "on-periodic"])?;

@@ -19,7 +19,7 @@ impl Target {
             ty => ty.is_integer(),
         };
         match &self.table.primary_key[..] {
-            [] => self.table.options.get(managed::SINGLE_ROW).is_some_and(|value| value == "true"),
+            [] => self.table.is_single_row,
             key => key.iter().all(|at| is_known(*at) && has_one_form(at)),
         }
     }

@@ -118,9 +118,8 @@ pub fn schema(columns: &[Column]) -> SchemaRef {
 pub fn columns(schema: &Schema) -> Result<Vec<Column>> {
     let column = |field: &FieldRef| {
         Ok(Column {
-            name: field.name().clone(),
-            ty: SqlType::from_arrow(field.data_type())?,
             nullable: field.is_nullable(),
+            ..Column::new(field.name(), SqlType::from_arrow(field.data_type())?)
         })
     };
     schema.fields().iter().map(column).collect()

@@ -9,6 +9,7 @@ pub mod cells;
 pub mod codec;
 #[doc(hidden)]
 pub mod decimal;
+mod details;
 #[doc(hidden)]
 pub mod instants;
 pub mod json;
@@ -23,5 +24,6 @@ pub mod text;
 mod types;
 mod value;
 
+pub use details::{DefaultValue, Details};
 pub use types::{Column, SqlType};
 pub use value::{Row, Value};

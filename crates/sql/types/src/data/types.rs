@@ -1,6 +1,6 @@
 //! The types of columns and expressions.
 
-use super::{Value, decimal};
+use super::{Details, Value, decimal};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -227,11 +227,20 @@ pub struct Column {
     pub ty: SqlType,
     /// Whether it may be `NULL`.
     pub nullable: bool,
+    /// Only a table's own columns have any.
+    #[serde(default, skip_serializing_if = "Details::is_empty")]
+    pub details: Details,
 }
 
 impl Column {
     /// A nullable column.
     pub fn new(name: impl Into<String>, ty: SqlType) -> Self {
-        Column { name: name.into(), ty, nullable: true }
+        Column { name: name.into(), ty, nullable: true, details: Details::default() }
+    }
+
+    /// The column as a query has it.
+    #[must_use]
+    pub fn without_details(&self) -> Self {
+        Column { name: self.name.clone(), ty: self.ty.clone(), nullable: self.nullable, details: Details::default() }
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn schema_of(columns: &[Column]) -> Result<String> {
 }
 
 fn record(columns: &[Column], record: &str) -> Result<String> {
-    let field = |Column { name, ty, nullable }: &Column| {
+    let field = |Column { name, ty, nullable, .. }: &Column| {
         let ty = type_text(ty, *nullable, &format!("{record}_{name}")).map_err(|error| in_column(error, name))?;
         let default = if *nullable { r#","default":null"# } else { "" };
         Ok(format!(r#"{{"name":{},"type":{ty}{default}}}"#, Json::from(name.as_str())))

@@ -37,6 +37,27 @@ fn describe_lists_columns_in_their_declared_order() {
 }
 
 #[test]
+fn defaults_and_lengths_belong_to_a_table_without_a_connector() {
+    let base = "CREATE TABLE t (id SERIAL PRIMARY KEY, password VARCHAR(5) DEFAULT 'x', at TIMESTAMPTZ)";
+    let like = |rest: &str| defined(&format!("{base}; CREATE TABLE u {rest}")).entries["u"].to_sql("t");
+    assert_eq!(like("LIKE t"), defined(base).entries["t"].to_sql("t"));
+    assert!(like("LIKE t").contains("'length.password' = '5'"));
+    let printed = like("WITH ('connector' = 'print') LIKE t (EXCLUDING OPTIONS)");
+    assert!(printed.contains("`password` STRING,\n  `at` TIMESTAMP_LTZ") && !printed.contains("length"), "{printed}");
+    for (statement, cause) in [
+        ("CREATE TABLE u WITH ('connector' = 'print') LIKE t", "cannot be given a connector"),
+        ("CREATE TABLE u (n INT DEFAULT 1) WITH ('connector' = 'print')", "has a default"),
+        ("CREATE TABLE u (n SERIAL DEFAULT 1)", "two defaults"),
+        ("CREATE TABLE u (s STRING) WITH ('connector' = 'print', 'length.s' = '1')", "has no option"),
+        ("CREATE TABLE u (s STRING) WITH ('length.s' = 'long')", "invalid value"),
+        ("CREATE TABLE u (s STRING) WITH ('connector' = 'keystead', 'managed' = 'true')", "has no option"),
+    ] {
+        let Err(error) = Script::default().execute(&format!("{base}; {statement}"), &[]) else { panic!("{statement}") };
+        assert!(error.cause().contains(cause), "{statement}: {error}");
+    }
+}
+
+#[test]
 fn like_takes_what_is_not_excluded() {
     let like = |rest: &str| defined(&format!("{TABLE}; CREATE TABLE copy {rest}")).entries["copy"].to_sql("copy");
     let all = like("(more INT) WITH ('path' = 'u') LIKE `odd ``name`");

@@ -5,7 +5,6 @@ use crate::data::{Column, SqlType, arrow};
 use crate::expr::Expr;
 use crate::expr::rewrite::sql_type;
 use crate::syntax::{Lookup, Name, Query, Verb, Write, column_name};
-use crate::tables::managed;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind};
 use keystead_sql_tables::Target;
 use keystead_sql_tables::access::SortKey;
@@ -155,7 +154,7 @@ impl Planner<'_> {
     fn values(&self, names: &[Name], query: &Query) -> Option<Rows> {
         let (table, given, mut targets) = (&self.target.table, query.values()?, self.rows.targets(names).ok()?);
         self.rows.admit(query).ok()?;
-        if names.is_empty() && managed::is_managed(table) {
+        if names.is_empty() && table.is_managed {
             targets.truncate(given.first()?.len());
         }
         let row = |exprs: &[ast::Expr]| {

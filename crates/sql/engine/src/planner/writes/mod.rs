@@ -10,12 +10,11 @@ use super::normalize::normalize;
 use super::resolve::suggest_function;
 use super::source::StreamSource;
 use crate::catalog::TableEntry;
-use crate::data::{Column, SqlType, Value};
+use crate::data::{Column, DefaultValue, SqlType, Value};
 use crate::expr::parameters::Inference;
 use crate::expr::{Expr, RowEvaluator};
 use crate::functions::{Functions, zoned};
 use crate::syntax::{Name, Query, Verb, Write, invalid, on_large_stack, refuse};
-use crate::tables::managed;
 use datafusion::arrow::datatypes::{DataType, Field, Metadata};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr as df;
@@ -237,10 +236,10 @@ impl<'a> RowPlanner<'a> {
     }
 
     fn fallback(&self, column: &Column) -> Result<Fallback> {
-        Ok(match managed::default_of(&self.entry.table, &column.name) {
+        Ok(match &column.details.default {
             None => Fallback::Null,
-            Some(managed::SERIAL) => Fallback::Serial,
-            Some(text) => {
+            Some(DefaultValue::Serial) => Fallback::Serial,
+            Some(DefaultValue::Expression(text)) => {
                 let query = on_large_stack(|| Query::parse_expression(text))?;
                 let (value, ty) = self.assigned(&query, column, &[])?;
                 Fallback::Computed(value, ty)
@@ -312,7 +311,7 @@ impl<'a> RowPlanner<'a> {
     /// That of `COPY`, and of `INSERT` without `ON CONFLICT`.
     pub(crate) fn plain_rule(&self) -> Rule {
         let table = &self.entry.table;
-        if managed::enforces_key(table) && !table.primary_key.is_empty() { Rule::Refuse } else { Rule::Replace }
+        if table.enforces_key && !table.primary_key.is_empty() { Rule::Refuse } else { Rule::Replace }
     }
 
     /// The columns and values of `RETURNING`.

@@ -1,23 +1,22 @@
 //! `CREATE TABLE AS` and `REPLACE TABLE AS`: a `CREATE TABLE` with a query's columns, and an `INSERT` of its rows.
 
 use crate::catalog::databases::key_of;
-use crate::data::{Column, SqlType};
+use crate::data::{Column, Details, SqlType};
 use crate::planner;
 use crate::session::statements::is_streaming;
 use crate::session::{Error, Outcome, Result, Session};
 use crate::syntax::{
     ColumnKind, Create, Definition, Insert, MAX_COLUMNS, Name, ObjectKind, Query, Statement, TableSyntax, Write,
 };
-use crate::tables::managed::ZONED;
 
 /// Puts a query's columns behind those that are only declared. A declaration of one of them gives it its type.
 fn add_columns(table: &mut TableSyntax, names: &[Name], selected: Vec<Column>, order: &[Name]) -> Result<()> {
-    for (name, Column { ty, .. }) in names.iter().zip(selected) {
+    for (name, Column { ty, details, .. }) in names.iter().zip(selected) {
         let declared = table.columns.iter().position(|(it, _)| it.text == name.text).map(|at| table.columns.remove(at));
         if declared.is_none() && ty == SqlType::Null {
             return Err(Error::invalid(format!("the column `{}` has no type", name.text), "CAST its NULL"));
         }
-        table.columns.push(declared.unwrap_or((name.clone(), ColumnKind::Physical { ty, nullable: true })));
+        table.columns.push(declared.unwrap_or((name.clone(), ColumnKind::Physical { ty, nullable: true, details })));
     }
     let place = |name: &Name| order.iter().position(|it| it.text == name.text);
     if !order.is_empty() && (order.len() != names.len() || names.iter().any(|name| place(name).is_none())) {
@@ -61,7 +60,7 @@ impl Session {
             Err(_) if !is_streamed => (*before).clone(),
             streams => streams?,
         };
-        let selected = match self.runs_once(query, &before)? {
+        let mut selected = match self.runs_once(query, &before)? {
             true => self.batch(query, &before, &[]).await?.columns(query, &[])?,
             false => self.columns_of(query, if is_streamed { &streams } else { &before }).await?,
         };
@@ -71,6 +70,9 @@ impl Session {
         if zoned.is_empty() && planner::reads(query, &before.catalog)?.has_stage {
             zoned = self.zoned_columns(query, &before).await.unwrap_or_default();
         }
+        for column in &mut selected {
+            column.details = Details::with_instants(zoned.get(&column.name).map_or("", String::as_str));
+        }
         let columns = Vec::from_iter(selected.iter().map(|column| Name { text: column.name.clone(), ..name.clone() }));
         // If another session creates the table now, this one must neither fill nor drop it.
         let mut create = Create { if_not_exists: false, ..create.clone() };
@@ -78,8 +80,6 @@ impl Session {
             if table.like.is_some() {
                 return refused("a table cannot have both LIKE and AS", "use CREATE TABLE and INSERT INTO");
             }
-            zoned.retain(|key, _| table.columns.iter().all(|(declared, _)| key[ZONED.len()..] != declared.text));
-            table.options.extend(zoned.into_iter().map(|(text, value)| (Name { text, ..name.clone() }, value)));
             add_columns(table, &columns, selected, order).map_err(|error| error.at(name.location()))?;
         }
         let created = self.execute_inner(&Statement::Create(create)).await?;

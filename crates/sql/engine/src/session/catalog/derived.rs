@@ -10,7 +10,7 @@ impl Session {
     pub(in crate::session) async fn with_derived_columns(&self, mut create: Create) -> Result<Create> {
         let Create { name, definition: Definition::Table(syntax), .. } = &mut create else { return Ok(create) };
         let options = syntax.options.iter().map(|(key, value)| (key.text.clone(), value.clone())).collect();
-        let table = Table { name: name.text.clone(), columns: vec![], metadata: vec![], primary_key: vec![], options };
+        let table = Table { name: name.text.clone(), options, ..Table::default() };
         let has_own = syntax.columns.iter().any(|(_, kind)| matches!(kind, ColumnKind::Physical { .. }));
         if has_own || syntax.like.is_some() || !access::is_external(&table) {
             return Ok(create);
@@ -21,8 +21,8 @@ impl Session {
         if columns.len() + syntax.columns.len() > MAX_COLUMNS {
             return Err(Error::invalid(format!("a table has at most {MAX_COLUMNS} columns"), "declare those you need"));
         }
-        let declare = |Column { name: text, ty, nullable }| {
-            (Name { text, ..name.clone() }, ColumnKind::Physical { ty, nullable })
+        let declare = |Column { name: text, ty, nullable, details }| {
+            (Name { text, ..name.clone() }, ColumnKind::Physical { ty, nullable, details })
         };
         syntax.columns.splice(..0, columns.into_iter().map(declare));
         Ok(create)

@@ -11,10 +11,7 @@ use crate::tables::{MapFormat, Table, managed};
 /// Refuses what the entries of a Redis stream could not give a table.
 fn check_mirror(table: &Table) -> Result<()> {
     let is_unfit = |column: &&Column| {
-        !column.nullable
-            || column.ty.is_nested()
-            || column.ty == SqlType::Bytes
-            || managed::default_of(table, &column.name).is_some()
+        !column.nullable || column.ty.is_nested() || column.ty == SqlType::Bytes || column.details.default.is_some()
     };
     let what = match table.physical().iter().find(is_unfit) {
         _ if managed::redis_stream(table).is_none() => return Ok(()),
@@ -30,23 +27,26 @@ fn check_mirror(table: &Table) -> Result<()> {
 pub(in crate::session) fn check_altered(before: &TableEntry, after: &TableEntry) -> Result<()> {
     let (old, new) = (&before.table, &after.table);
     let is_added = |name: &str| old.columns.iter().all(|it| it.name != name);
-    let is_required =
-        |it: &Column| is_added(&it.name) && (!it.nullable || managed::default_of(new, &it.name).is_some());
+    let is_required = |it: &Column| is_added(&it.name) && (!it.nullable || it.details.default.is_some());
     let fixed_options = |table: &Table| {
-        let of_added =
-            |key: &str| [managed::LENGTH, managed::ZONED].iter().any(|it| key.strip_prefix(it).is_some_and(is_added));
-        Vec::from_iter(table.options.clone().into_iter().filter(|(key, _)| !key.starts_with("scan.") && !of_added(key)))
+        let options = table.options.clone().into_iter().filter(|(key, _)| !key.starts_with("scan."));
+        (Vec::from_iter(options), table.distribution.clone())
     };
     let what = if managed::is_map(old) && new.columns.iter().any(is_required) {
         let cause = "an added column is NULL in the rows that exist, so it takes no NOT NULL, DEFAULT or key";
         return Err(Error::invalid(cause, "add it without, and UPDATE the rows"));
-    } else if !managed::is_managed(old) && !managed::is_managed(new) {
+    } else if !old.is_managed && !new.is_managed {
         return Ok(());
     } else if before.primary_key() != after.primary_key() {
         "the primary key"
-    } else if old.columns.iter().any(|column| !new.columns.contains(column)) {
+    } else if old
+        .columns
+        .iter()
+        .any(|it| new.column(&it.name).map(Column::without_details) != Some(it.without_details()))
+    {
         "a stored column"
-    } else if fixed_options(old) != fixed_options(new) {
+    } else if old.columns.iter().any(|column| !new.columns.contains(column)) || fixed_options(old) != fixed_options(new)
+    {
         "a default, a length or an option other than 'scan.*'"
     } else if managed::is_append_only(old) && before.watermark.is_none() && after.watermark.is_some() {
         // Jobs may have written its rows in no common order.
@@ -91,7 +91,7 @@ impl Session {
         let (format, host) = (MapFormat::new(table)?, &self.shared.host);
         if host.store(Role::Read, format.map())?.has_map(format.map()) {
             return Ok(());
-        } else if managed::is_managed(table) {
+        } else if table.is_managed {
             return Err(Error::invalid(
                 format!("the map {} was dropped", table.name),
                 "DROP the table and create it again",

@@ -54,7 +54,7 @@ impl Objects {
     }
 
     pub(in crate::session) fn is_managed(&self, name: &str) -> bool {
-        matches!(self.catalog.entries.get(name), Some(Entry::Table(entry)) if managed::is_managed(&entry.table))
+        matches!(self.catalog.entries.get(name), Some(Entry::Table(entry)) if entry.table.is_managed)
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) fn calls(expr: &Expr, function: &str) -> bool {
 pub(in crate::session) fn job_warnings(plan: &Plan, savepoint: Option<&Savepoint>) -> Vec<String> {
     let targets =
         plan.nodes.iter().filter_map(|node| if let Op::Insert(table) = &node.op { Some(table) } else { None });
-    let keyed = targets.filter(|table| managed::enforces_key(table) && !table.primary_key.is_empty());
+    let keyed = targets.filter(|table| table.enforces_key && !table.primary_key.is_empty());
     let mut warnings: Vec<String> = keyed
         .map(|table| {
             format!("a job replaces the rows of {} that have the same key, as if it were NOT ENFORCED", table.name)

@@ -83,7 +83,7 @@ impl Session {
         } else {
             planner::tables_read(&insert.query, &objects.catalog)?
         };
-        if read.is_empty() && !managed::is_managed(table) {
+        if read.is_empty() && !table.is_managed {
             // A pipeline takes more: it has an error policy, Flink's casts, and larger rows.
             return match self.prepare(&write, objects, parameters).await {
                 Ok(prepared) => finish(&write, prepared).await.map(Some),
@@ -95,12 +95,12 @@ impl Session {
         let reads_itself = read.iter().any(|name| key_of(name).as_ref().or(name.last()) == Some(&table.name));
         // A job can neither enforce a key, nor carry updates into an append-only table.
         let is_appended = |name: &Vec<String>| matches!(objects.catalog.resolve(name), Some(Entry::Table(entry)) if managed::is_append_only(&entry.table));
-        let suits_job = !managed::enforces_key(table) || managed::is_append_only(table) && read.iter().all(is_appended);
+        let suits_job = !table.enforces_key || managed::is_append_only(table) && read.iter().all(is_appended);
         let wants_job = settings.wants_job() || STREAMING_WORDS.iter().any(|word| insert.query.has_word(word));
         let is_once = self.runs_once(&insert.query, objects)?
             || !suits_job && !wants_job
-            || self.shared.host.transaction.is_some() && managed::is_managed(table) && !wants_job
-            || has_values && managed::is_managed(table)
+            || self.shared.host.transaction.is_some() && table.is_managed && !wants_job
+            || has_values && table.is_managed
             || reads_itself && !insert.query.has_word("SYSTEM_TIME");
         if (read.is_empty() || is_once) && !self.streams(&insert.query, objects)? {
             return self.write(&write, objects, parameters).await.map(Some);
@@ -238,7 +238,7 @@ async fn propose_values(writer: &mut Writer, planner: &RowPlanner<'_>, write: &W
     let (given, mut rows, mut casts) = (query.values().unwrap_or_default(), Vec::new(), BTreeMap::new());
     planner.admit(query)?;
     // As in Postgres, so that statements outlast an added column.
-    if names.is_empty() && managed::is_managed(table) {
+    if names.is_empty() && table.is_managed {
         targets.truncate(given.first().map_or(0, |first| first.len()));
     }
     for (number, exprs) in (1..).zip(given) {

@@ -256,10 +256,11 @@ impl MapFormat {
     #[doc(hidden)]
     pub fn encoder(&self, table: &Table) -> Encode {
         let (encode, columns) = (self.unchecked_encoder(table), self.columns.clone());
-        if !managed::is_managed(table) {
+        if !table.is_managed {
             return encode;
         }
-        let lengths = managed::lengths(table).unwrap_or_default();
+        let limits = table.physical().iter().enumerate();
+        let lengths = Vec::from_iter(limits.filter_map(|(at, column)| Some((at, column.details.max_length?))));
         Box::new(move |row, out| {
             row.iter().zip(&columns).try_for_each(|(value, column)| Self::check_null(value, column))?;
             for (at, limit) in &lengths {
@@ -317,14 +318,13 @@ pub(super) struct Keystead;
 
 impl Connector for Keystead {
     fn options(&self, table: &Table) -> Result<Vec<String>> {
-        let declared = ["map", "key.format", "value.format", managed::CLOCK_LAG, managed::SINGLE_ROW];
-        Ok(names(if managed::is_managed(table) { &managed::OPTIONS } else { &declared }))
+        let declared = ["map", "key.format", "value.format", managed::CLOCK_LAG];
+        Ok(names(if table.is_managed { &managed::OPTIONS } else { &declared }))
     }
 
     fn capabilities(&self, table: &Table) -> Result<Capabilities> {
         let lookup = !MapFormat::new(table)?.key.is_empty();
         managed::retention_ms(table)?;
-        managed::lengths(table)?;
         let updating = managed::follow(table, &table.name)?.shards.is_none();
         Ok(Capabilities {
             scan: true,
@@ -341,12 +341,12 @@ impl Connector for Keystead {
         let (label, encode) = (format!("map {:?}", format.map), format.encoder(table));
         let end = End::Map { map: format.map.clone(), key: format.key_format, codec: format.codec };
         let key: Encode = Box::new(move |row, out| format.write_key_of(format.key.iter().map(|at| &row[*at]), out));
-        let mode = match table.option(managed::SINGLE_ROW) {
+        let mode = match table.is_single_row {
             _ if !table.primary_key.is_empty() => Mode::Upserts(key),
-            Some("true") => {
+            true => {
                 Mode::Upserts(Box::new(|_, out| Ok(std::io::Write::write_all(out, managed::SINGLE_KEY.as_bytes())?)))
             }
-            _ => Mode::Multiset,
+            false => Mode::Multiset,
         };
         Ok(Target { label, mode, encode, end })
     }

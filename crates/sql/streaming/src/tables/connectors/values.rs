@@ -20,7 +20,7 @@ pub fn values(name: &str, columns: Vec<Column>, rows: Vec<(Kind, Row)>) -> Table
     let rows = serde_json::to_string(&rows).unwrap();
     let options = [("connector", "values"), ("changelog", &is_changelog), ("rows", &rows)];
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    Table { name: name.to_owned(), columns, metadata: Vec::new(), primary_key: Vec::new(), options }
+    Table { name: name.to_owned(), columns, options, ..Table::default() }
 }
 
 fn changes(table: &Table) -> Result<Vec<(Kind, Row)>> {

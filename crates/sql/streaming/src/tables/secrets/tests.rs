@@ -37,7 +37,7 @@ fn only_credentials_can_be_secrets() {
         "secret:topic=a",
         "secret:secret:password=a",
         "connector=datagen secret:fields.password.min=a",
-        "connector=keystead secret:default.password=a",
+        "connector=keystead secret:map=a",
         "path=/data secret:path.token=a",
         "path=s3://b secret:path.endpoint=a",
         "url=postgresql://h/d secret:url.host=a",

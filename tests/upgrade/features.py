@@ -1,10 +1,8 @@
-"""What 0.1.1 lacks. In mid-upgrade each feature must work, or be refused without an effect. Afterwards it must work."""
+"""Features that came with 0.1.2. Each must work after the upgrade, and what it stored before must still be there."""
 
 import json
-import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any
 
 import redis
@@ -12,26 +10,19 @@ import redis_load
 import sql_load
 from peers import CommandError, Grid, eventually, say
 
-# An upgraded peer's refusal must name the upgrade, or be the reply that 0.1.1 gives.
-CLEAR_REFUSAL = re.compile(r"upgrade|0\.1\.1|every peer of the grid to run this release|same slot|non local key")
 FILES = "'connector' = 'filesystem', 'format' = 'csv'"
 BATCH_MODE = "SET 'execution.runtime-mode' = 'batch'"
-# Enough keys to reach partitions with old and with new leaders.
+# Enough keys to reach several partitions.
 SPREAD = range(12)
 
 
 @dataclass(frozen=True)
 class Site:
-    """The peer that is asked, a name for what one attempt creates, and afterwards its refusal."""
+    """The peer that is asked, and a name for what one use creates."""
 
     grid: Grid
     peer: int
     name: str
-    refusal: str = ""
-
-    @property
-    def is_upgraded(self) -> bool:
-        return self.grid.programs[self.peer] == self.grid.new
 
     @property
     def keys(self) -> list[str]:
@@ -43,10 +34,10 @@ class Site:
             return [client.execute_command(*command) for command in commands][-1]
 
     def run(self, *arguments: object) -> str:
-        return self.grid.run(self.grid.new, *arguments, peer=self.peer)
+        return self.grid.run(self.grid.programs[self.peer], *arguments, peer=self.peer)
 
     def sql(self, script: str) -> list[str]:
-        return self.grid.sql(self.grid.new, script, self.peer)
+        return self.grid.sql(self.grid.programs[self.peer], script, self.peer)
 
     def file(self, suffix: str, text: str) -> str:
         path = self.grid.folder / f"{self.name}{suffix}"
@@ -58,7 +49,7 @@ def same(found: object, expected: object) -> None:
     assert found == expected, f"{found!r} is not {expected!r}"
 
 
-def no_effect(site: Site, was_used: bool) -> None:
+def no_effect(site: Site) -> None:
     """For features that store nothing, whose answer is the whole result."""
 
 
@@ -66,13 +57,12 @@ def no_effect(site: Site, was_used: bool) -> None:
 class Feature:
     name: str
     use: Callable[[Site], object]
-    # Checks through any peer what the attempt has left, given whether it was accepted.
-    check: Callable[[Site, bool], None] = no_effect
-    attempts: int = 1
+    # Checks through any peer what the use has left.
+    check: Callable[[Site], None] = no_effect
 
 
-def check_keys(site: Site, was_used: bool) -> None:
-    same(site.redis(["MGET", *site.keys]), ["1" if was_used else None] * len(SPREAD))
+def check_keys(site: Site) -> None:
+    same(site.redis(["MGET", *site.keys]), ["1"] * len(SPREAD))
 
 
 def multi(site: Site) -> None:
@@ -91,19 +81,9 @@ def undeclared_keys(site: Site) -> None:
     site.redis(["EVAL", "for _, key in ipairs(ARGV) do redis.call('INCR', key) end", 1, site.keys[0], *site.keys])
 
 
-def check_undeclared_keys(site: Site, was_used: bool) -> None:
-    if "non local key" in site.refusal:
-        # A leader of 0.1.1 keeps what the script wrote before it left the partition.
-        values = site.redis(["MGET", *site.keys])
-        assert values[0] == "1" and None in values and set(values) == {"1", None}, values
-    else:
-        check_keys(site, was_used)
-
-
-def check_database(site: Site, was_used: bool) -> None:
-    check_keys(site, False)
-    if site.is_upgraded and was_used:
-        same(site.redis(["SELECT", 1], ["MGET", *site.keys]), ["1"] * len(SPREAD))
+def check_database(site: Site) -> None:
+    same(site.redis(["MGET", *site.keys]), [None] * len(SPREAD))
+    same(site.redis(["SELECT", 1], ["MGET", *site.keys]), ["1"] * len(SPREAD))
 
 
 def function(site: Site) -> None:
@@ -117,9 +97,8 @@ def field_expiry(site: Site) -> None:
     same(site.redis(["HPEXPIRE", site.name, 1, "FIELDS", 1, "brief"]), [1])
 
 
-def check_fields(site: Site, was_used: bool) -> None:
-    expected = {"lasting": "2"} if was_used else {"brief": "1", "lasting": "2"}
-    eventually(lambda: same(site.redis(["HGETALL", site.name]), expected))
+def check_fields(site: Site) -> None:
+    eventually(lambda: same(site.redis(["HGETALL", site.name]), {"lasting": "2"}))
 
 
 def transaction(site: Site) -> None:
@@ -127,9 +106,9 @@ def transaction(site: Site) -> None:
     site.run("commit", *(word for key in site.keys for word in ("incr", site.name, key, 1)))
 
 
-def check_transaction(site: Site, was_used: bool) -> None:
+def check_transaction(site: Site) -> None:
     entries = [json.loads(line) for line in site.run("scan", site.name, "--json").splitlines()]
-    same({entry["key"]: entry["value"] for entry in entries}, dict.fromkeys(site.keys if was_used else [], 1))
+    same({entry["key"]: entry["value"] for entry in entries}, dict.fromkeys(site.keys, 1))
 
 
 def snapshot(site: Site) -> None:
@@ -142,11 +121,8 @@ def table(site: Site) -> None:
     site.sql(f"BEGIN; UPDATE {site.name} SET n = n + 1; DELETE FROM {site.name} WHERE id = 2; COMMIT")
 
 
-def check_table(site: Site, was_used: bool) -> None:
-    if was_used:
-        same(site.sql(f"SELECT * FROM {site.name} ORDER BY id"), ["1,11", "3,31"])
-    else:
-        assert site.name not in site.sql("SHOW TABLES"), "the refused table exists"
+def check_table(site: Site) -> None:
+    same(site.sql(f"SELECT * FROM {site.name} ORDER BY id"), ["1,11", "3,31"])
 
 
 def graph_job(site: Site) -> None:
@@ -160,11 +136,8 @@ def graph_into_map(site: Site) -> None:
     site.run("graph", "triangle-count", "--file", edges, "--into", site.name)
 
 
-def check_triangles(site: Site, was_used: bool) -> None:
-    if not was_used:
-        assert site.name not in site.run("maps") + site.run("pipeline", "list"), "the refused job has left something"
-    else:
-        same(site.sql(f"SELECT vertex, triangles FROM {site.name} ORDER BY vertex"), ["1,1", "2,1", "3,1", "4,0"])
+def check_triangles(site: Site) -> None:
+    same(site.sql(f"SELECT vertex, triangles FROM {site.name} ORDER BY vertex"), ["1,1", "2,1", "3,1", "4,0"])
 
 
 def graph_query(site: Site) -> None:
@@ -189,11 +162,11 @@ def batch_insert(site: Site) -> None:
         {BATCH_MODE}; INSERT INTO t SELECT __key FROM maps.text""")
 
 
-def check_inserted(site: Site, was_used: bool) -> None:
-    same(sql_load.published_lines(site.grid, site.name), ["key1", "key2", "key3", "key4"] if was_used else [])
+def check_inserted(site: Site) -> None:
+    same(sql_load.published_lines(site.grid, site.name), ["key1", "key2", "key3", "key4"])
 
 
-def newer_function(site: Site) -> None:
+def filter_function(site: Site) -> None:
     """The filter of a query over a map runs at the partitions' leaders."""
     same(site.sql("SELECT COUNT(*) FROM maps.text WHERE PRINTF('%s!', __key) <> 'key1!'"), ["3"])
 
@@ -204,9 +177,8 @@ def python_function(site: Site) -> None:
     same(site.sql(f"SELECT {site.name}(__key) FROM maps.text WHERE __key = 'key1'"), ["1yek"])
 
 
-def check_app(site: Site, was_used: bool) -> None:
-    if site.is_upgraded:
-        same(site.name in site.run("app", "list"), was_used)
+def check_app(site: Site) -> None:
+    assert site.name in site.run("app", "list"), "the app is gone"
 
 
 def set_keys(site: Site, *first: Sequence[object]) -> None:
@@ -217,10 +189,10 @@ FEATURES = (
     Feature("MSET across slots", set_keys, check_keys),
     Feature("MULTI across slots", multi, check_keys),
     Feature("a script across slots", script, check_keys),
-    Feature("a script with undeclared keys", undeclared_keys, check_undeclared_keys),
+    Feature("a script with undeclared keys", undeclared_keys, check_keys),
     Feature("another Redis database", lambda site: set_keys(site, ["SELECT", 1]), check_database),
     Feature("a Redis function", function, check_keys),
-    Feature("a hash field that expires", field_expiry, check_fields, attempts=len(SPREAD)),
+    Feature("a hash field that expires", field_expiry, check_fields),
     Feature("a transaction", transaction, check_transaction),
     Feature("a snapshot", snapshot),
     Feature("a table", table, check_table),
@@ -230,7 +202,7 @@ FEATURES = (
     Feature("a recursive query", recursive_query),
     Feature("a batch query", batch_query),
     Feature("a batch insert", batch_insert, check_inserted),
-    Feature("a newer SQL function", newer_function),
+    Feature("a function in a filter", filter_function),
     Feature("a Python function", python_function, check_app),
 )
 
@@ -238,47 +210,23 @@ FEATURES = (
 class Features:
     def __init__(self, grid: Grid) -> None:
         self.grid = grid
-        self.attempts: list[tuple[Feature, Site, bool]] = []
+        self.uses: list[tuple[Feature, Site]] = []
 
-    def attempt(self, feature: Feature, peer: int) -> str | None:
-        """Uses a feature through a peer, and returns the refusal if there is one."""
-        site, refusal = Site(self.grid, peer, f"attempt{len(self.attempts):03}"), None
-        try:
-            feature.use(site)
-        except (CommandError, redis.ResponseError) as error:
-            refusal = str(error)
-            if site.is_upgraded and not CLEAR_REFUSAL.search(refusal):
-                self.grid.faults.append(f"n{peer} refuses {feature.name} without naming the upgrade: {refusal}")
-        except AssertionError as error:
-            raise AssertionError(f"{feature.name} through n{peer}: {error}") from error
-        self.attempts.append((feature, replace(site, refusal=refusal or ""), refusal is None))
-        return refusal
-
-    def try_all(self, peer: int) -> None:
-        working = []
+    def use_all(self, peer: int) -> None:
         for feature in FEATURES:
-            if None in [self.attempt(feature, peer) for _ in range(feature.attempts)]:
-                working.append(feature.name)
+            site = Site(self.grid, peer, f"use{len(self.uses):03}")
+            try:
+                feature.use(site)
+            except (AssertionError, CommandError, redis.ResponseError) as error:
+                raise AssertionError(f"{feature.name} through n{peer}: {error}") from error
+            self.uses.append((feature, site))
         self.check(peer)
-        say(f"n{peer} refuses {len(FEATURES) - len(working)} newer features, and serves: {', '.join(working)}")
-
-    def require_all(self, peer: int) -> None:
-        for feature in FEATURES:
-            for _ in range(feature.attempts):
-                # The last peer may not have reported its version yet.
-                eventually(partial(self.require, feature, peer), CommandError)
-        self.check(peer)
-        say(f"all {len(FEATURES)} newer features work")
-
-    def require(self, feature: Feature, peer: int) -> None:
-        if refusal := self.attempt(feature, peer):
-            raise CommandError(f"{feature.name} is refused after the upgrade: {refusal}")
+        say(f"all {len(FEATURES)} features work through n{peer}")
 
     def check(self, peer: int) -> None:
-        """Checks through a peer what all attempts so far have left."""
-        for feature, site, was_used in self.attempts:
+        """Checks through a peer what all uses so far have left."""
+        for feature, site in self.uses:
             try:
-                feature.check(replace(site, peer=peer), was_used)
+                feature.check(replace(site, peer=peer))
             except (AssertionError, CommandError, redis.ResponseError) as error:
-                outcome = "served" if was_used else "refused"
-                raise AssertionError(f"n{site.peer} {outcome} {feature.name}; now at n{peer}: {error}") from error
+                raise AssertionError(f"n{site.peer} served {feature.name}; now at n{peer}: {error}") from error

@@ -1,26 +1,27 @@
-"""Upgrades grids of a release under load. .ci/upgrade prepares the arguments and the packages, and runs this."""
+"""Upgrades grids of a release. .ci/upgrade prepares the arguments and the packages, and runs this."""
 
 import argparse
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-import definitions
 import programs
+import refusals
 from entries import Entries
 from features import Features
 from load import Bench, Counters, Load, Loads
-from peers import PATIENCE, CommandError, Grid, Release, eventually, say
+from peers import PATIENCE, Grid, Release, say
 from python_load import PythonLoad
 from redis_load import RedisLoad
 from saved import Saved
 from sql_load import PostgresLoad, SqlLoad
-from users import PASSWORD, Users
-
-NO_DATA = 3
+from users import Users
 
 
 class Upgrade:
@@ -36,20 +37,11 @@ class Upgrade:
         grid = self.grid
         return [Counters(grid, grid.old, "old"), Counters(grid, grid.new, "new"), Bench(grid)]
 
-    def upgrade(self, peer: int) -> None:
+    def restart(self, peer: int) -> None:
         self.grid.stop([peer])
         self.grid.start(self.grid.new, [peer])
         self.loads.advance()
-        say(f"n{peer} is upgraded")
-
-    def crash(self, peer: int) -> None:
-        """Kills a peer, and starts its program again once the others have taken over."""
-        self.grid.stop([peer], signal.SIGKILL)
-        self.check_at((peer + 1) % len(self.grid.peers))
-        self.entries.check(self.grid)
-        self.grid.start(self.grid.programs[peer], [peer])
-        self.loads.advance()
-        say(f"n{peer} is back from kill -9")
+        say(f"n{peer} is restarted")
 
     def check_at(self, peer: int) -> None:
         """Checks that a peer serves what the others have stored."""
@@ -58,26 +50,9 @@ class Upgrade:
     def before(self) -> None:
         say("the released grid is under load")
 
-    def with_one_upgraded(self) -> None:
-        try:
-            self.grid.run(
-                self.grid.new, "user", "create", "ann", "--grant", "admin", "--password-stdin", stdin=PASSWORD
-            )
-        except CommandError as refusal:
-            say(f"a user is refused: {refusal}")
-        else:
-            raise AssertionError("a user was created beside released peers, which would not enforce it")
-
-    def with_two_upgraded(self) -> None:
-        """The first release has nothing to check here."""
-
-    def start_without_data(self) -> None:
-        self.grid.spawn(self.grid.new, NO_DATA, "--no-data")
-        self.grid.await_log(NO_DATA, "upgrade and start all members")
-
-    def with_all_upgraded(self) -> None:
-        self.grid.await_log(NO_DATA, f"n{NO_DATA} is ready")
-        say("the peer without data has waited for the upgrade, and joined")
+    def after(self) -> None:
+        self.loads.advance()
+        say("the upgraded grid serves all clients")
 
     def repartition(self) -> None:
         for count in (16, 4):
@@ -120,23 +95,15 @@ class FullUpgrade(Upgrade):
         super().before()
         self.check_at(0)
         self.save("before the upgrade", 0)
+        if self.grid.release.has_tables:
+            self.features.use_all(0)
 
-    def with_one_upgraded(self) -> None:
-        definitions.check_refused(self.grid, upgraded=0, released=2)
-        self.features.try_all(0)
-        self.features.try_all(2)
-        self.sql.launch("planned_in_mid_upgrade", self.grid.new, 0)
-        self.save("in mid-upgrade by a new peer", 0)
-
-    def with_two_upgraded(self) -> None:
-        definitions.check_refused(self.grid, upgraded=0, released=2)
-        self.features.try_all(1)
-        self.save("in mid-upgrade by an old peer", 2)
-
-    def with_all_upgraded(self) -> None:
-        super().with_all_upgraded()
-        definitions.check_accepted(self.grid, 0)
-        self.features.require_all(2)
+    def after(self) -> None:
+        super().after()
+        self.check_at(1)
+        self.save("after the upgrade", 1)
+        self.features.use_all(2)
+        self.sql.launch("planned_after_the_upgrade", self.grid.new, 0)
 
     def verify(self) -> None:
         super().verify()
@@ -149,70 +116,88 @@ class FullUpgrade(Upgrade):
             saved.restore_savepoint(planned_again=False)
 
 
-def rolling(grid: Grid) -> None:
-    """Peer by peer. The grid has users if the release has them."""
+def under_load(grid: Grid) -> None:
+    """The old procedure is refused, and then the whole grid stops while its clients keep trying. It has users."""
     with grid:
         grid.start(grid.old, grid.peers)
         run = Upgrade(grid) if grid.release.is_first else FullUpgrade(grid, Users(grid))
         run.before()
-        run.upgrade(0)
-        run.with_one_upgraded()
-        # Old peers then lead the partitions that the new one has written.
-        run.crash(0)
-        run.upgrade(1)
-        run.with_two_upgraded()
-        # The old program then replays a log that new leaders have written.
-        run.crash(2)
-        run.start_without_data()
-        run.upgrade(2)
-        run.with_all_upgraded()
+        refusals.check_member(grid, 0)
+        refusals.check_newcomers(grid)
+        run.loads.advance()
+
+        grid.stop([0], signal.SIGKILL)
+        grid.stop([1, 2])
+        say("the released grid is killed in part, and otherwise stopped")
+        grid.start(grid.new, grid.peers)
+        run.after()
+
+        for peer in grid.peers:
+            run.restart(peer)
         run.repartition()
         run.verify()
         programs.check_command(grid)
     run.restore()
 
 
-def all_at_once(grid: Grid) -> None:
-    """The whole grid stops while its clients keep trying, and the new program starts on all data directories."""
+def step_by_step(grid: Grid, backend: str) -> None:
+    """Peers join one by one and are upgraded one by one, and the last is first started with the old program."""
+    grid.variables["KEYSTEAD_BACKEND"] = backend
+    with grid:
+        grid.seeds = grid.address(0)
+        for peer in grid.peers:
+            grid.start(grid.old, [peer])
+        entries = Entries(grid)
+        # The founder's only seed is itself, so it knows the others only from its metadata.
+        refusals.check_member(grid, 0)
+        refusals.check_member(grid, 0, signal.SIGKILL)
+
+        grid.stop(grid.peers)
+        for peer in (0, 1):
+            grid.spawn(grid.new, peer)
+            grid.await_listening(peer)
+        refusals.check_latecomer(grid, 2, entries)
+        grid.spawn(grid.new, 2)
+        grid.await_ready(grid.peers)
+        refusals.check_way_back(grid, 1)
+        entries.check(grid)
+        if backend == "sled":
+            programs.check_examples(grid)
+
+
+def with_tls(grid: Grid) -> None:
+    if grid.release.is_first:
+        say("this release has no TLS")
+        return
+    certificates = grid.folder / "certs"
+    for arguments in (["ca"], ["peer", "peer"]):
+        subprocess.run([grid.old, "cert", *arguments, "--dir", certificates], check=True, stdout=subprocess.DEVNULL)
+    files = {"CA": "ca.crt", "CERT": "peer.crt", "KEY": "peer.key"}
+    tls = {f"KEYSTEAD_TLS_{option}": str(certificates / name) for option, name in files.items()}
+    grid.variables = tls
     with grid:
         grid.start(grid.old, grid.peers)
-        run = Upgrade(grid) if grid.release.is_first else FullUpgrade(grid)
-        grid.stop([0], signal.SIGKILL)
+        entries = Entries(grid)
+        refusals.check_member(grid, 0)
+        refusals.check_newcomers(grid)
+
+        grid.stop([0])
+        grid.variables = {}
+        assert "cannot learn which release" in grid.refused_start(grid.new, 0)
+        say("a member that has lost its TLS options is refused too")
+        grid.variables = tls
+
         grid.stop([1, 2])
-        say("the released grid is killed in part, and otherwise stopped")
         grid.start(grid.new, grid.peers)
-        run.loads.advance()
-        run.verify()
-        programs.check_examples(grid)
-
-
-def going_back(grid: Grid) -> None:
-    """A peer that goes back after a new format is in use must stop the manual's loop, which would lose the quorum."""
-    if grid.release.is_first:
-        say("this release cannot open a converted data directory")
-        return
-
-    def check_refused() -> None:
-        assert "format version" in grid.run(grid.new, "members", peer=0)
-
-    with grid:
-        grid.start(grid.new, grid.peers)
-        grid.run(grid.new, "sql", "-e", "CREATE TABLE t (id INT PRIMARY KEY)")
-        grid.stop([2])
-        grid.spawn(grid.old, 2)
-        eventually(check_refused)
-        try:
-            grid.run(grid.old, "members", "--wait", 3, peer=0)
-        except CommandError as refusal:
-            say(f"the grid is not whole: {refusal}")
-        else:
-            raise AssertionError("members --wait has passed although a peer is refused")
-        grid.stop([2], signal.SIGKILL)
-        grid.start(grid.new, [2])
+        entries.check(grid)
 
 
 def main() -> None:
-    parts = {"all-at-once": all_at_once, "rolling": rolling, "going-back": going_back}
+    parts: dict[str, Callable[[Grid], None]] = {
+        **{backend: partial(step_by_step, backend=backend) for backend in ("sled", "memory", "fjall")},
+        "tls": with_tls,
+        "under-load": under_load,
+    }
     parser = argparse.ArgumentParser(
         description=__doc__, epilog="Example: main.py old/keystead target/debug/keystead old/source --first-port 21000"
     )

@@ -1,8 +1,10 @@
 """Peers as child processes, and commands against them."""
 
 import csv
+import hashlib
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -41,6 +43,12 @@ def unquoted(table: str) -> list[str]:
     return [",".join(row) for row in csv.reader(table.splitlines())]
 
 
+def checksums(folder: Path) -> dict[Path, bytes]:
+    """Of every file but the directory's lock, which holds a process id."""
+    files = (path for path in folder.rglob("*") if path.is_file() and path != folder / "lock")
+    return {path: hashlib.sha256(path.read_bytes()).digest() for path in files}
+
+
 @dataclass(frozen=True)
 class Release:
     program: Path
@@ -50,6 +58,11 @@ class Release:
     def is_first(self) -> bool:
         """Whether it is 0.1.0, which has no SQL, Redis, users or backups."""
         return not (self.source / "docs/SQL.md").exists()
+
+    @property
+    def has_tables(self) -> bool:
+        """Whether it is 0.1.2 or later, with tables, transactions and workers."""
+        return (self.source / "docs/TABLES.md").exists()
 
 
 class Grid:
@@ -66,6 +79,9 @@ class Grid:
         # Counts each peer's stops and completed starts, so it is odd while the peer may be down.
         self.transitions = [1] * size
         self.token: str | None = None
+        # Variables for all peers and commands, such as those of TLS.
+        self.variables: dict[str, str] = {}
+        self.seeds = self.endpoints
         # Wrong refusals fail the run only at its end, so that they cannot hide a loss of data.
         self.faults: list[str] = []
 
@@ -95,25 +111,49 @@ class Grid:
 
     def spawn(self, program: Path, peer: int, *options: str) -> None:
         command = [str(program), "start", "--name", f"n{peer}", "--listen", self.address(peer), *options]
-        command += ["--seeds", self.endpoints, "--data", f"n{peer}"]
+        command += ["--data", f"n{peer}", *(["--seeds", self.seeds] if self.seeds else [])]
         if not self.release.is_first:
             command += ["--redis", f"127.0.0.1:{self.redis_port(peer)}"]
             command += ["--postgres", f"127.0.0.1:{self.postgres_port(peer)}"]
-        if program == self.new:
+        if program == self.new or self.release.has_tables:
             command += ["--worker-python", sys.executable]
         with (self.folder / f"n{peer}.log").open("ab") as log:
             self.log_starts[peer] = len(self.log(peer))
-            self.processes[peer] = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+            self.processes[peer] = subprocess.Popen(
+                command, cwd=self.folder, env=os.environ | self.variables, stdout=log, stderr=log
+            )
         self.programs[peer] = program
 
     def start(self, program: Path, peers: Sequence[int], partitions: int = 8) -> None:
         for peer in peers:
             self.spawn(program, peer, "--partitions", str(partitions))
+        self.await_ready(peers)
+
+    def await_ready(self, peers: Sequence[int]) -> None:
         for peer in peers:
             # A released command tries to connect for only 5 s, whatever its options say.
             self.await_log(peer, f"n{peer} is ready")
             self.run(self.old, "members", "--wait", PATIENCE, peer=peer, timeout=PATIENCE)
             self.transitions[peer] += 1
+
+    def refused_start(self, program: Path, peer: int, *options: str) -> str:
+        """Starts a peer that must exit with an error and leave its directory unchanged. Returns its output."""
+        before = checksums(self.folder / f"n{peer}")
+        self.spawn(program, peer, *options)
+        status = self.processes[peer].wait(PATIENCE)
+        del self.processes[peer]
+        output = self.log(peer)[self.log_starts[peer] :]
+        assert status in (1, 2, 3), f"n{peer} ended with the status {status}: {output}"
+        changed = {path for path, _ in before.items() ^ checksums(self.folder / f"n{peer}").items()}
+        assert not changed, f"the refused start of n{peer} has changed {changed}"
+        return output
+
+    def await_listening(self, peer: int) -> None:
+        def connect() -> None:
+            self.check_peers()
+            socket.create_connection(("127.0.0.1", self.first_port + peer)).close()
+
+        eventually(connect, ConnectionRefusedError)
 
     def await_log(self, peer: int, words: str) -> None:
         """Waits until a peer has logged these words since its last start."""
@@ -146,7 +186,7 @@ class Grid:
     def environment(self, login: dict[str, str] | None = None) -> dict[str, str]:
         if login is None:
             login = {"KEYSTEAD_TOKEN": self.token} if self.token else {}
-        return {**os.environ, "KEYSTEAD_ENDPOINT": self.endpoints, **login}
+        return {**os.environ, "KEYSTEAD_ENDPOINT": self.endpoints, **self.variables, **login}
 
     def run(
         self,

@@ -16,4 +16,5 @@ mod raw_codec;
 mod security;
 mod tasks;
 mod transactions;
+mod versions;
 mod web;

@@ -1,6 +1,6 @@
-//! The stored formats of `rolling-total` behind the grid's version gate.
+//! The stored formats of `rolling-total`.
 
-use crate::common::{TIMEOUT, until};
+use crate::common::TIMEOUT;
 use keystead::Grid;
 use keystead::client::Client;
 use keystead::compute::rolling_total::{Input, NAME, Output};
@@ -12,11 +12,10 @@ async fn add(client: &Client, map: &str, hour: i64) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_window_raises_the_version_and_is_packed_unless_its_entries_expire() {
+async fn a_long_window_is_packed_unless_its_entries_expire() {
     let peer = Grid::builder().name("n1").listen("127.0.0.1:0").partitions(2).memory().start().await.expect("starts");
     peer.wait_ready(TIMEOUT).await.expect("serves");
     let client = peer.client().await.expect("connects");
-    let version = || peer.node().watch_facts().borrow().grid.as_ref().expect("bootstrapped").row.active_version;
     for (map, ttl_ms) in [("plain", 0), ("expiring", 3_600_000)] {
         let options = MapOptions { ttl_ms, ..MapOptions::default() };
         let spec = MapSpec::new(map, KeyCodec::Utf8, ValueCodec::Msgpack).options(options);
@@ -25,15 +24,6 @@ async fn a_long_window_raises_the_version_and_is_packed_unless_its_entries_expir
     for hour in 0..8 {
         assert_eq!((add(&client, "plain", hour).await, add(&client, "expiring", hour).await), (hour + 1, hour + 1));
     }
-    assert_eq!((version(), client.size("plain").await.expect("counts").entries), (1, 8));
-
-    let mut total = 8;
-    until("the new version", async || {
-        total = add(&client, "plain", 7).await;
-        version() == 2
-    })
-    .await;
-    assert_eq!((add(&client, "plain", 8).await, add(&client, "expiring", 8).await), (total + 1, 9));
     assert_eq!(client.size("plain").await.expect("counts").entries, 1);
-    assert_eq!(client.size("expiring").await.expect("counts").entries, 9);
+    assert_eq!(client.size("expiring").await.expect("counts").entries, 8);
 }

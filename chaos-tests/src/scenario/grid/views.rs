@@ -17,7 +17,7 @@ use futures::{FutureExt, TryStreamExt, future};
 use keystead::GridBuilder;
 use keystead::client::{CallOptions, Client};
 use keystead::clock::sleep;
-use keystead::error::{Code, Result};
+use keystead::error::Result;
 use keystead::stream::{MapChange, MapCodec, Pipeline, ToMap};
 use keystead::types::{Condition, KeyCodec, Op, Value, ValueCodec};
 use std::cell::Cell;
@@ -126,10 +126,7 @@ impl Run {
     fn answer<T>(&self, answer: Result<T>) -> Option<T> {
         count_answer(&answer);
         match &answer {
-            // A member that has not started since it joined has not reported its version.
-            Err(error) if !is_unknown(error) && error.code != Code::ProtocolMismatch => {
-                check_error(error, &self.records)
-            }
+            Err(error) if !is_unknown(error) => check_error(error, &self.records),
             _ => {}
         }
         answer.inspect_err(|error| crate::event!("user", "{error}")).ok()

@@ -1,7 +1,7 @@
 //! Keys whose bytes sort as their values do, with `NULL` first.
 //!
 //! Each value is 0 for `NULL`, or 1 followed by: an integer or a decimal's digits, big-endian with the sign inverted; a
-//! float's bits, made to sort likewise; text with 0 escaped as 0 255, and ended by 0 0. The format belongs to version 3.
+//! float's bits, made to sort likewise; text with 0 escaped as 0 255, and ended by 0 0.
 
 use crate::{Column, Kind};
 use bytes::Bytes;

@@ -4,7 +4,6 @@
 
 use super::codec::{Extra, Row};
 use super::view::{Versioned, put, read};
-use crate::pipelines::{TABLES_VERSION, activate};
 use crate::{MetaView, RowChange};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::Condition;
@@ -198,9 +197,7 @@ pub fn replace(view: &MetaView, name: &str, new: Option<App>) -> Result<Vec<RowC
         return Err(Error::new(Code::TooLarge, what).remedy("remove those that are not needed"));
     }
     let condition = apps.0.as_ref().map_or(Condition::Absent, |stored| Condition::Revision(stored.revision));
-    let mut changes = activate(view, TABLES_VERSION)?;
-    changes.push(RowChange { key: KEY.to_owned(), condition, value: Some(value) });
-    Ok(changes)
+    Ok(vec![RowChange { key: KEY.to_owned(), condition, value: Some(value) }])
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! The meta rows of SQL's catalogue: one for each table or view. Their definitions are opaque here, apart from
 //! the member `indexes`, which every peer must know.
-//!
-//! They belong to format version 2, so the first one passes the same version gate as the first pipeline.
 
 use super::codec::{Extra, Row};
 use super::view::{Versioned, put, read};
@@ -52,7 +50,6 @@ impl Catalog {
 
 mod changes {
     use super::*;
-    use crate::pipelines::{PIPELINES_VERSION, TABLES_VERSION, activate};
     use crate::{MetaView, RowChange};
     use keystead_base::error::{Code, Error};
     use keystead_base::types::Condition;
@@ -104,10 +101,7 @@ mod changes {
         let condition = present.map_or(Condition::Absent, |present| Condition::Revision(present.revision));
         let value =
             new.map(|new| ObjectRow { definition: new.to_owned(), extra: Extra::new() }.encode()).transpose()?;
-        let has_indexes = new.is_some_and(|new| !indexes_in(new).is_empty());
-        let mut changes = activate(view, if has_indexes { TABLES_VERSION } else { PIPELINES_VERSION })?;
-        changes.push(RowChange { key: format!("{PREFIX}{name}"), condition, value });
-        Ok(changes)
+        Ok(vec![RowChange { key: format!("{PREFIX}{name}"), condition, value }])
     }
 }
 

@@ -1,5 +1,5 @@
 //! Encoding of meta rows: a format version (1), then JSON. Unknown fields are kept in the row's `extra` and written
-//! back, so that an older peer does not erase a newer peer's data.
+//! back, so that during a rolling restart one build does not erase what another has added.
 
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
@@ -11,7 +11,7 @@ pub(super) type Extra = serde_json::Map<String, serde_json::Value>;
 
 /// A kind of meta row.
 pub trait Row: Serialize + DeserializeOwned {
-    /// Its format version; raised only when older peers must not read it.
+    /// Its format version.
     const VERSION: u8 = 1;
 
     /// Encodes the row.

@@ -1,13 +1,8 @@
-//! The meta rows of pipelines, and the version gate in front of them. Pure: rows in, row changes out.
-//!
-//! Peers of format version 1 ignore these rows. The first launch, or the first packed rolling total, raises the
-//! grid's active version to 2, which is possible only when every member has reported that version in its current
-//! incarnation.
+//! The meta rows of pipelines, and which members can run them. Pure: rows in, row changes out.
 
 use super::codec::{Extra, Row};
-use super::keys::MetaKey;
-use super::planner::{RowChange, missing};
-use super::rows::{GridRow, MemberRow};
+use super::planner::RowChange;
+use super::rows::MemberRow;
 use super::view::{MetaView, Versioned, put, read};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Condition, NodeId};
@@ -15,12 +10,6 @@ use keystead_stream::engine::{Follow, Graph, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The format version that pipelines need.
-pub const PIPELINES_VERSION: u32 = 2;
-/// The format version that a restore needs if it converts state, and the newest that this release knows.
-pub const CONVERSIONS_VERSION: u32 = 3;
-/// The format version of journals and of SQL's writes to tables.
-pub const TABLES_VERSION: u32 = 3;
 /// Every peer keeps all meta rows decoded, so their number is limited.
 const MAX_PIPELINES: usize = 256;
 
@@ -81,7 +70,7 @@ pub struct PipelineRow {
     pub restore: Option<RestoreRow>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoints: Option<CheckpointsRow>,
-    /// The number of its shards, unless that is the grid's first number of partitions. It belongs to format version 3.
+    /// The number of its shards, unless that is the grid's first number of partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<u32>,
     /// The numbers that it had before its shards were split, oldest first.
@@ -151,12 +140,9 @@ struct IdsRow {
 impl Row for PipelineRow {}
 impl Row for IdsRow {}
 
-/// A member's capabilities. Older peers keep unknown fields of their row, so the report names the incarnation that made
-/// it and is void after a downgrade.
+/// What a member reports about its code.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
-    pub incarnation: u64,
-    pub version: u32,
     /// The kinds of pipeline that it can run.
     pub pipelines: Vec<String>,
 }
@@ -220,28 +206,8 @@ impl MetaView {
     }
 
     /// The members without data that take work and can run a kind of pipeline.
-    #[doc(hidden)]
     pub fn readers_of<'a>(&'a self, kind: &'a String) -> impl Iterator<Item = NodeId> + 'a {
         self.offered_without_data().filter(|row| Capabilities::of(row).pipelines.contains(kind)).map(|row| row.node)
-    }
-
-    /// Whether a member's current incarnation has reported that it knows this format version.
-    pub fn has_version(&self, node: NodeId, version: u32) -> bool {
-        self.member(node).is_some_and(|member| {
-            let reported = Capabilities::of(member);
-            reported.version >= version && reported.incarnation == member.incarnation.0
-        })
-    }
-
-    /// Whether a member's last report names a format version before this one. One that has only restarted or joined
-    /// does not count.
-    pub fn has_member_before(&self, version: u32) -> bool {
-        self.members.values().any(|member| (1..version).contains(&Capabilities::of(&member.row).version))
-    }
-
-    /// The oldest format version that a peer of this grid may have.
-    pub fn active_version(&self) -> u32 {
-        self.grid.as_ref().map_or(1, |grid| grid.row.active_version)
     }
 }
 
@@ -250,37 +216,10 @@ pub(super) fn change<R: Row>(key: String, revision: Option<u64>, row: Option<&R>
     Ok(RowChange { key, condition, value: row.map(R::encode).transpose()? })
 }
 
-/// Raises the grid's active version, on the condition that no member's row has changed. No changes if it is there.
-///
-/// # Errors
-/// `ProtocolMismatch` naming the members that have not reported the version.
-pub fn activate(view: &MetaView, version: u32) -> Result<Vec<RowChange>> {
-    let grid = view.grid.as_ref().ok_or_else(|| missing(&MetaKey::Grid))?;
-    if grid.row.active_version >= version {
-        return Ok(Vec::new());
-    }
-    let is_older = |member: &&MemberRow| !view.has_version(member.node, version);
-    let older: Vec<&str> = view.members.values().map(|each| &each.row).filter(is_older).map(|row| &*row.name).collect();
-    if !older.is_empty() {
-        let feature = if version < CONVERSIONS_VERSION {
-            "pipelines"
-        } else {
-            "transactions, tables of the grid, graphs, workers, secrets, peers without data, repartitioning and restoring a \
-             changed SQL job"
-        };
-        let what = format!("these members have not reported a release that supports {feature}: {}", older.join(", "));
-        return Err(Error::new(Code::ProtocolMismatch, what).remedy("upgrade and start them, or remove them"));
-    }
-    let raised = GridRow { active_version: version, ..grid.row.clone() };
-    let members = view.members.values();
-    let unchanged = members.map(|each| RowChange::of(&MetaKey::Member(each.row.node), Some(each.revision), &each.row));
-    unchanged.chain([RowChange::of(&MetaKey::Grid, Some(grid.revision), &raised)]).collect()
-}
-
 /// Adds a pipeline and issues as many ids as `row.ids` spans. No changes if it exists with this kind and arguments.
 ///
 /// # Errors
-/// `ConditionFailed` when the name is taken; `Overloaded` at the limit; those of [`activate`].
+/// `ConditionFailed` when the name is taken; `Overloaded` at the limit.
 pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
     let name = &row.name;
     if let Some(Versioned { row: present, .. }) = view.extensions.pipelines.get(name) {
@@ -301,13 +240,11 @@ pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
     })?;
     let shards = Some(view.shards_at_launch()).filter(|shards| *shards != view.first_partitions());
     let row = PipelineRow { ids: first..ids.next, shards, ..row.clone() };
-    let loops = (0..row.graph.nodes.len()).any(|node| row.graph.loops(node));
-    let is_newer = row.map_sources().next().is_some() || row.shards.is_some() || loops;
-    let mut changes = activate(view, if is_newer { TABLES_VERSION } else { PIPELINES_VERSION })?;
-    changes.push(crate::partitions::guard(view)?);
-    changes.push(change(format!("{PREFIX}{name}"), None, Some(&row))?);
-    changes.push(change(IDS.to_owned(), issuer.map(|ids| ids.revision), Some(&ids))?);
-    Ok(changes)
+    Ok(vec![
+        crate::partitions::guard(view)?,
+        change(format!("{PREFIX}{name}"), None, Some(&row))?,
+        change(IDS.to_owned(), issuer.map(|ids| ids.revision), Some(&ids))?,
+    ])
 }
 
 /// Replaces a pipeline's row, or deletes it.

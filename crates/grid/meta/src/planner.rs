@@ -15,8 +15,6 @@ use keystead_base::types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Entry kinds that a new grid may write.
-const ACTIVE_VERSION: u32 = 1;
 /// Map id 0 is the meta group's built-in map.
 const FIRST_MAP_ID: u32 = 1;
 
@@ -107,7 +105,6 @@ fn grid_row(record: &BootstrapRecord) -> GridRow {
         partitions: record.partitions,
         replicas: record.replicas,
         created_ms: record.created_ms,
-        active_version: ACTIVE_VERSION,
         extra: Extra::new(),
     }
 }

@@ -1,10 +1,7 @@
 //! The meta rows of secrets. They are apart from SQL's catalogue, which every session reads and backups copy.
-//!
-//! The first one raises the format version, so no peer of 0.1.1 meets a table that refers to one.
 
 use super::codec::{Extra, Row};
 use super::view::{Versioned, put, read};
-use crate::pipelines::{TABLES_VERSION, activate};
 use crate::{MetaView, RowChange};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::Condition;
@@ -87,9 +84,7 @@ pub fn replace(view: &MetaView, name: &str, exists: bool, new: Option<&Origin>) 
     }
     let condition = present.map_or(Condition::Absent, |present| Condition::Revision(present.revision));
     let value = new.map(|new| SecretRow { origin: new.clone(), extra: Extra::new() }.encode()).transpose()?;
-    let mut changes = activate(view, TABLES_VERSION)?;
-    changes.push(RowChange { key: format!("{PREFIX}{name}"), condition, value });
-    Ok(changes)
+    Ok(vec![RowChange { key: format!("{PREFIX}{name}"), condition, value }])
 }
 
 #[cfg(test)]

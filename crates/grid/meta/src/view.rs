@@ -50,6 +50,11 @@ pub struct MetaView {
 }
 
 impl MetaView {
+    /// A view without rows that has seen this revision.
+    pub fn at_revision(version: u64) -> Self {
+        MetaView { version, ..MetaView::default() }
+    }
+
     /// Builds a view from all rows: (key, revision, bytes).
     ///
     /// # Errors

@@ -115,9 +115,11 @@ fn again<T: Serialize + DeserializeOwned>(input: &[u8]) -> Result<T, String> {
 
 #[test]
 fn node_request() {
-    let seeds = requests().into_iter().map(|request| wire::encode(&Forward { request, hops: 1 }).expect("encodes"));
-    Fuzz::new("node_request", seeds).run(|input| match again::<wire::TracedForward>(input) {
-        Ok(wire::TracedForward { request, traceparent, .. }) => {
+    let seeds = requests().into_iter().map(|request| {
+        wire::encode(&Forward { request, hops: 1, traceparent: None }).expect("encodes")
+    });
+    Fuzz::new("node_request", seeds).run(|input| match again::<Forward>(input) {
+        Ok(Forward { request, traceparent, .. }) => {
             keystead_telemetry::spans::forwarded("fuzz", traceparent.as_deref());
             let footprint = request.op.footprint();
             footprint.keys.target();
@@ -198,7 +200,7 @@ fn node_message() {
     };
     let pulled = vec![(PartitionId(3), Pulled::On(vec![event], scan)), (PartitionId(4), Pulled::Compacted(9))];
     let seeds = [
-        wire::encode(&Join { hello: hello.clone(), incarnation: 3, lost: Some(4) }),
+        wire::encode(&Join { hello: hello.clone(), incarnation: 3, lost: Some(4), holds_data: true }),
         wire::encode(&hello),
         wire::encode(&Welcome { record: record(), meta_replica: 3 }),
         wire::encode(&status),

@@ -13,6 +13,7 @@ mod control;
 mod fuzz;
 mod leadership;
 mod lifecycle;
+mod migrate;
 pub mod redis;
 mod replicas;
 mod routing;

@@ -1,8 +1,5 @@
 //! A partition's log entries: a run's marker, or a batch of absolute puts and deletes. They are persisted and sent
 //! between peers; golden tests pin the encoding.
-//!
-//! A batch that removes map entries uses version 2, which records each removal's revision and cause. Everything else
-//! uses version 1, as older logs do.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use keystead_base::error::{Code, Error, Result};
@@ -10,9 +7,9 @@ pub use keystead_base::types::RemovalCause;
 use keystead_base::types::RunId;
 use keystead_stream::engine::rows::{Writes, id_of};
 
-const VERSION: u8 = 1;
-/// A batch in which entries of maps are removed.
-const VERSION_REMOVALS: u8 = 2;
+const VERSION: u8 = 2;
+/// Stored logs may have this version, which lacks only [`Change::Remove`].
+const WITHOUT_REMOVALS: u8 = 1;
 const KIND_MARKER: u8 = 1;
 const KIND_BATCH: u8 = 2;
 
@@ -108,9 +105,7 @@ impl Batch {
     pub(super) fn encode_after(&self, encoded: &Writes) -> Bytes {
         let size: usize = self.writes.iter().map(encoded_len).sum();
         let mut out = BytesMut::with_capacity(30 + encoded.as_bytes().len() + size);
-        let removes = |write: &RowWrite| matches!(write.change, Change::Remove { .. });
-        let version = if self.writes.iter().any(removes) { VERSION_REMOVALS } else { VERSION };
-        out.put_slice(&[version, KIND_BATCH]);
+        out.put_slice(&[VERSION, KIND_BATCH]);
         out.put_u64_le(self.term);
         out.put_u64_le(self.run.0);
         out.put_u64_le(self.number);
@@ -139,8 +134,8 @@ impl Batch {
 
 impl PartitionEntry {
     /// version (1) | kind (1) | term (8) | run (8), then for a batch: number (8) | count (4) |
-    /// per write: row length (4) | row | then 0 for a row dropped; 1 | value length (4) | value; or,
-    /// in version 2, 2 | revision (8) | cause (1) for an entry removed. Little-endian.
+    /// per write: row length (4) | row | then 0 for a row dropped; 1 | value length (4) | value; or
+    /// 2 | revision (8) | cause (1) for an entry removed. Little-endian.
     pub fn encode(&self) -> Bytes {
         match self {
             PartitionEntry::Marker(marker) => {
@@ -173,7 +168,7 @@ impl PartitionEntry {
         let unknown = || Error::new(Code::UnknownFormat, "a partition entry holds a change of an unknown kind");
         let version = input.try_get_u8().map_err(|_| short())?;
         let kind = input.try_get_u8().map_err(|_| short())?;
-        if version != VERSION && version != VERSION_REMOVALS {
+        if version != VERSION && version != WITHOUT_REMOVALS {
             return Err(Error::new(Code::UnknownFormat, format!("a partition entry has format version {version}")));
         }
         let term = input.try_get_u64_le().map_err(|_| short())?;
@@ -196,7 +191,7 @@ impl PartitionEntry {
                     let change = match input.try_get_u8().map_err(|_| short())? {
                         0 => Change::Drop,
                         1 => Change::Put(take(&mut input).ok_or_else(short)?),
-                        2 if version == VERSION_REMOVALS => {
+                        2 if version == VERSION => {
                             let revision = input.try_get_u64_le().map_err(|_| short())?;
                             let cause = RemovalCause::from_number(input.try_get_u8().map_err(|_| short())?);
                             Change::Remove { revision, cause: cause.ok_or_else(unknown)? }
@@ -267,8 +262,8 @@ mod tests {
     #[test]
     fn entries_have_golden_bytes() {
         let marker = PartitionEntry::Marker(Marker { term: 5, run: RunId(6) });
-        assert_eq!(&marker.encode()[..], b"\x01\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0");
-        let expected: &[u8] = b"\x01\x02\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x02\0\0\0\
+        assert_eq!(&marker.encode()[..], b"\x02\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0");
+        let expected: &[u8] = b"\x02\x02\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x02\0\0\0\
             \x01\0\0\0r\x01\x02\0\0\0vv\x01\0\0\0d\0";
         assert_eq!(&batch().encode()[..], expected);
         assert_eq!(PartitionEntry::decode(&marker.encode()), Ok(marker));
@@ -286,6 +281,15 @@ mod tests {
         encoded.delete(b"d");
         let empty = Batch { term: 1, run: RunId(2), number: 3, writes: Vec::new() };
         assert_eq!(empty.encode_after(&encoded), batch().encode());
+    }
+
+    #[test]
+    fn entries_of_version_1_are_read() {
+        for entry in [PartitionEntry::Marker(Marker { term: 5, run: RunId(6) }), batch()] {
+            let mut bytes = entry.encode().to_vec();
+            bytes[0] = 1;
+            assert_eq!(PartitionEntry::decode(&bytes.into()), Ok(entry));
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The rows of a partition's secondary indexes. The formats belong to version 3.
+//! The rows of a partition's secondary indexes.
 //!
 //! | Row | Key | Value |
 //! |---|---|---|

@@ -1,6 +1,6 @@
 //! The rows of a map's journal: the changes that the pipelines which follow the map have not processed yet.
 //!
-//! A position is the number of bytes that the journal has taken. The formats belong to version 3.
+//! A position is the number of bytes that the journal has taken.
 //!
 //! | Row | Key | Value |
 //! |---|---|---|

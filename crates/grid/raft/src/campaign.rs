@@ -193,13 +193,13 @@ impl Group {
         from: NodeId,
         receptions: &IncomingSnapshots,
         asked: u8,
-        mut payload: Bytes,
+        payload: Bytes,
     ) -> Result<Bytes> {
         let (promise, mut admitted) = (self.network.promise(), None);
         match asked {
             kind::HEARTBEAT | kind::APPEND | kind::SNAPSHOT_CHUNK | kind::SNAPSHOT_END => {
                 let is_append = matches!(asked, kind::HEARTBEAT | kind::APPEND);
-                let named = is_append.then(|| rpc_codec::take_promise(&mut payload)).flatten();
+                let named = if is_append { rpc_codec::promise_of_append(payload.clone())? } else { None };
                 // openraft rejects a deposed leader, which must not hold up an election.
                 let term = network::term_of_leader(asked, payload.clone())?;
                 if self.saved_vote().is_none_or(|saved| saved.leader_id.term <= term) {

@@ -98,7 +98,7 @@ impl Lease {
 }
 
 impl Group {
-    /// Whether this replica asks its followers for a short promise. Released peers cannot read such appends.
+    /// Whether this replica asks its followers for a short promise.
     #[doc(hidden)]
     pub fn set_short_promise(&self, is_short: bool) {
         self.lease_state.known().short = is_short.then(|| self.lease * 3 / 10);

@@ -15,11 +15,6 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const VERSION: u8 = 1;
-/// Format version of snapshot chunks. The rows come first, followed by the header and its length, so that the rows need
-/// not be copied.
-const PART_VERSION: u8 = 3;
-/// Begins an append that names a promise. Its milliseconds follow in 16 bits, and then the append in format 1.
-const PROMISE_VERSION: u8 = 4;
 /// Bytes reserved for a chunk's trailing header, excluding the metadata.
 const PART_TAIL: usize = 64;
 /// Encoded size of an entry, excluding its payload.
@@ -40,13 +35,9 @@ impl Reader {
     }
 
     fn answer(bytes: Bytes) -> Result<Reader> {
-        Reader::of_version(VERSION, bytes)
-    }
-
-    fn of_version(version: u8, bytes: Bytes) -> Result<Reader> {
         let mut reader = Reader(bytes);
         match reader.u8()? {
-            found if found == version => Ok(reader),
+            VERSION => Ok(reader),
             other => Err(damaged(&format!("format version {other}"))),
         }
     }
@@ -81,6 +72,12 @@ impl Reader {
     fn vote(&mut self) -> Result<Vote> {
         let (term, voted_for) = (self.u64()?, self.u64()?);
         Ok(Vote { leader_id: LeaderId { term, voted_for }, committed: self.flag()? })
+    }
+
+    /// Milliseconds; 0 stands for none.
+    fn promise(&mut self) -> Result<Option<Duration>> {
+        let ms = self.take(2)?.get_u16_le();
+        Ok((ms > 0).then(|| Duration::from_millis(ms.into())))
     }
 
     fn log_id(&mut self) -> Result<LogId> {
@@ -196,12 +193,10 @@ pub(super) fn encode_append(
 ) -> Result<Bytes> {
     let entries = &request.entries[..count.min(request.entries.len())];
     let mut to = BytesMut::with_capacity(80 + entries.iter().map(entry_bytes).sum::<usize>());
-    if let Some(promise) = promise {
-        to.put_u8(PROMISE_VERSION);
-        to.put_u16_le(u16::try_from(promise.as_millis()).map_err(|_| Error::internal("a promise of over a minute"))?);
-    }
     put_head(&mut to, target);
     put_vote(&mut to, &request.vote);
+    let promise_ms = promise.unwrap_or_default().as_millis();
+    to.put_u16_le(u16::try_from(promise_ms).map_err(|_| Error::internal("a promise of over a minute"))?);
     put_optional_log_id(&mut to, request.prev_log_id.as_ref());
     put_optional_log_id(&mut to, request.leader_commit.as_ref());
     to.put_u32_le(u32::try_from(entries.len()).map_err(|_| Error::internal("over 4 G entries in an append"))?);
@@ -211,17 +206,18 @@ pub(super) fn encode_append(
     Ok(to.freeze())
 }
 
-/// Takes the promise off the front of an append, if it names one.
-pub(super) fn take_promise(bytes: &mut Bytes) -> Option<Duration> {
-    let [PROMISE_VERSION, low, high, ..] = bytes[..] else { return None };
-    bytes.advance(3);
-    Some(Duration::from_millis(u16::from_le_bytes([low, high]).into()))
+/// The promise that an append asks for, if it names one, without decoding the rest.
+pub(super) fn promise_of_append(bytes: Bytes) -> Result<Option<Duration>> {
+    let (_, mut reader) = Reader::request(bytes)?;
+    reader.vote()?;
+    reader.promise()
 }
 
 /// Decodes an append.
 pub(super) fn decode_append(bytes: Bytes) -> Result<(ReplicaId, AppendEntriesRequest<TypeConfig>)> {
     let (target, mut reader) = Reader::request(bytes)?;
     let vote = reader.vote()?;
+    reader.promise()?;
     let prev_log_id = reader.optional_log_id()?;
     let leader_commit = reader.optional_log_id()?;
     let count = reader.u32()? as usize;
@@ -331,7 +327,8 @@ pub(super) struct SnapshotPart {
     pub(super) body: Bytes,
 }
 
-/// Encodes a chunk or the final message.
+/// Encodes a chunk or the final message. The rows come first, followed by the header and its length, so that the rows
+/// need not be copied.
 pub(super) fn encode_part(target: ReplicaId, part: SnapshotPart) -> Result<Bytes> {
     let SnapshotPart { transfer, vote, sequence, meta, crc, body } = part;
     let meta = meta.as_ref().map(to_msgpack).transpose()?.unwrap_or_default();
@@ -339,7 +336,7 @@ pub(super) fn encode_part(target: ReplicaId, part: SnapshotPart) -> Result<Bytes
     // Does not copy if the buffer is uniquely owned.
     let mut to = BytesMut::from(body);
     to.reserve(PART_TAIL + meta.len());
-    to.put_u8(PART_VERSION);
+    to.put_u8(VERSION);
     to.put_u64_le(target);
     to.put_u64_le(transfer);
     put_vote(&mut to, &vote);
@@ -358,7 +355,7 @@ pub(super) fn decode_part(bytes: Bytes) -> Result<(ReplicaId, SnapshotPart)> {
         Ok::<_, Error>(body.split_off(at))
     };
     let length = cut(4)?.get_u32_le() as usize;
-    let mut reader = Reader::of_version(PART_VERSION, cut(length)?)?;
+    let mut reader = Reader::answer(cut(length)?)?;
     let target = reader.u64()?;
     let (transfer, vote, sequence) = (reader.u64()?, reader.vote()?, reader.u32()?);
     let meta = reader.block()?;
@@ -368,7 +365,7 @@ pub(super) fn decode_part(bytes: Bytes) -> Result<(ReplicaId, SnapshotPart)> {
     Ok((target, SnapshotPart { transfer, vote, sequence, meta, crc, body }))
 }
 
-/// The response to a chunk: the receiver's vote, as a map with one more field that earlier releases ignore.
+/// The response to a chunk: the receiver's vote, as a map that may have one more field.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ChunkAnswer {
     leader_id: LeaderId,

@@ -10,4 +10,5 @@ pub mod backend;
 pub mod disk;
 pub mod log;
 pub mod lsm;
+pub mod migrate;
 mod reclaim;

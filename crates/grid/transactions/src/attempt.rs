@@ -175,13 +175,10 @@ impl Attempt {
     /// Locks the slots of these rows and reads them. Rows that were fetched before may have changed afterwards.
     ///
     /// # Errors
-    /// `TooLarge` at a limit, `NoSuchMap`, `ProtocolMismatch` while a member has an older release, or why a partition
-    /// is unavailable.
+    /// `TooLarge` at a limit, `NoSuchMap`, or why a partition is unavailable.
     pub async fn fetch(&mut self, rows: impl IntoIterator<Item = Bytes>) -> Result<()> {
         self.wanted.extend(rows);
-        if self.fetches == 0 {
-            self.links.require_version().await?;
-        } else if self.fetches >= MAX_FETCHES {
+        if self.fetches >= MAX_FETCHES {
             let what = format!("the transaction exceeds the limit of {MAX_FETCHES} requests for further rows");
             return Err(Error::new(Code::TooLarge, what).remedy("name its keys, or give them a common {tag}"));
         }

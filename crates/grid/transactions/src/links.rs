@@ -1,6 +1,6 @@
 //! The way to other partitions, and the two exchanges that are repeated until they succeed.
 
-use crate::limits::{ASK_AFTER, LOCK_WAIT, RETRY_FOR};
+use crate::limits::{ASK_AFTER, LOCK_WAIT};
 use crate::messages::{ClaimId, Message, decode};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -27,9 +27,6 @@ pub trait Links: Send + Sync + 'static {
 
     /// A row as this peer's replica has it; `None` also without a replica. It may wait for the disk.
     fn local_copy(&self, row: &[u8]) -> Option<Bytes>;
-
-    /// Raises the grid's format version to that of transactions, unless it is there.
-    fn require_version(&self) -> BoxFuture<'static, Result<()>>;
 
     /// The peer's counters.
     fn stats(&self) -> &Stats;
@@ -71,17 +68,6 @@ impl Drop for Background {
     }
 }
 
-/// As [`Links::require_version`], but waits for a member that has just started to report its version.
-pub(crate) async fn await_version(links: &dyn Links) -> Result<()> {
-    let until = clock::Instant::now() + RETRY_FOR;
-    loop {
-        match links.require_version().await {
-            Err(error) if error.code.may_pass() && clock::Instant::now() < until => clock::sleep(ASK_AFTER).await,
-            required => return required,
-        }
-    }
-}
-
 /// Sends a committed decision until its participant has committed it too.
 pub async fn deliver(links: Arc<dyn Links>, finish: Step) {
     let mut backoff = Backoff::new(Duration::from_millis(10), ASK_AFTER);
@@ -113,49 +99,5 @@ pub async fn ask(links: Arc<dyn Links>, claim: ClaimId, slot: Slot) {
             drop(links.call(Message::Release(claim, HybridTime::default()).to(slot), LOCK_WAIT).await);
         }
         clock::sleep(ASK_AFTER).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use keystead_base::error::{Code, Error};
-
-    /// Refuses the version with this code, so many times.
-    struct Refusing(Code, AtomicU64, Stats);
-
-    impl Links for Refusing {
-        fn partition_of(&self, _: Slot) -> SlotRange {
-            SlotRange::ALL
-        }
-        fn partitions(&self) -> Vec<SlotRange> {
-            vec![SlotRange::ALL]
-        }
-        fn call(&self, _: Step, _: Duration) -> BoxFuture<'static, Result<Bytes>> {
-            Box::pin(std::future::pending())
-        }
-        fn local_copy(&self, _: &[u8]) -> Option<Bytes> {
-            None
-        }
-        fn require_version(&self) -> BoxFuture<'static, Result<()>> {
-            let is_refused =
-                self.1.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
-            Box::pin(std::future::ready(if is_refused { Err(Error::new(self.0, "refused")) } else { Ok(()) }))
-        }
-        fn stats(&self) -> &Stats {
-            &self.2
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_member_that_has_just_started_is_awaited_but_not_an_older_one() {
-        for (code, refusals, expected) in [
-            (Code::NotReady, 3, Ok(())),
-            (Code::NotReady, u64::MAX, Err(Code::NotReady)),
-            (Code::ProtocolMismatch, 1, Err(Code::ProtocolMismatch)),
-        ] {
-            let links = Refusing(code, refusals.into(), Stats::default());
-            assert_eq!(await_version(&links).await.map_err(|error| error.code), expected);
-        }
     }
 }

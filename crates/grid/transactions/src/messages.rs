@@ -1,4 +1,4 @@
-//! The messages between partitions. They belong to the grid's format version 3.
+//! The messages between partitions.
 
 use crate::snapshots::Order;
 use crate::tables::{Check, Commit, Parts};

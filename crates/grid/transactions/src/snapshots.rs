@@ -5,7 +5,7 @@
 //! decisions on their way, which the partitions add as they arrive. Snapshots live in the leaders' memory.
 
 use crate::limits::{HOLD, LOCK_WAIT, RETRY_FOR, SNAPSHOT_LEASE};
-use crate::links::{Links, await_version};
+use crate::links::Links;
 use crate::messages::{ClaimId, Look, Mark, Message, Named, decode};
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -125,10 +125,9 @@ impl Snapshots {
     /// A snapshot of a moment during the call. Concurrent calls may share one.
     ///
     /// # Errors
-    /// Why a partition was unavailable, or `ProtocolMismatch` while a member has an older release.
+    /// Why a partition was unavailable.
     pub async fn take(&self) -> Result<Arc<Snapshot>> {
         let (earlier, until) = (self.begun.load(Ordering::Acquire), Instant::now() + RETRY_FOR);
-        await_version(&*self.links).await?;
         let mut last = self.last.lock().await;
         if let Some(shared) = last.snapshot.upgrade().filter(|_| last.number > earlier) {
             return Ok(shared);

@@ -1,4 +1,4 @@
-//! The rows of locks, decisions and staged parts. They belong to format version 3. All are partition-wide, so that a new
+//! The rows of locks, decisions and staged parts. All are partition-wide, so that a new
 //! leader finds them in one scan, and the first two name the slot to which they belong.
 //!
 //! | table | row | value |

@@ -45,8 +45,7 @@ impl Appended {
         self.fields.len() + 100
     }
 
-    /// An object with a string for each field, the id in `__id`, and its milliseconds in `__time`. The form belongs to
-    /// format version 3.
+    /// An object with a string for each field, the id in `__id`, and its milliseconds in `__time`.
     pub fn to_json(&self) -> String {
         let mut json = String::with_capacity(self.fields.len() + 80);
         json.push('{');

@@ -114,8 +114,7 @@ pub fn pages_below(page: &Bytes) -> Vec<u64> {
     }
 }
 
-/// Set in the first byte of the root of a hash with fields that expire. Earlier releases, which could get one from a
-/// backup, then refuse the hash instead of taking the expiries for fields.
+/// Set in the first byte of the root of a hash with fields that expire.
 pub(crate) const EXPIRING: u8 = 2;
 
 /// A key and a value in a leaf.

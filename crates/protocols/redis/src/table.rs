@@ -47,8 +47,6 @@ const WRITE: u8 = 1;
 const BLOCKS: u8 = 2;
 /// It is not allowed in a transaction.
 const ALONE: u8 = 4;
-/// It writes what only format version 3 can read.
-const FORMAT_3: u8 = 8;
 
 /// A command.
 #[derive(Clone, Copy)]
@@ -116,7 +114,7 @@ const DATA: &[Row] = &[
     ("hlen", 2, READ, ONE, hash::hlen),
     ("hexists", 3, READ, ONE, hash::hexists),
     ("hdel", -3, WRITE, ONE, hash::hdel),
-    ("hexpire hpexpire hexpireat hpexpireat", -6, WRITE | FORMAT_3, ONE, hash_expiry::hexpire),
+    ("hexpire hpexpire hexpireat hpexpireat", -6, WRITE, ONE, hash_expiry::hexpire),
     ("httl hpttl hexpiretime hpexpiretime", -5, READ, ONE, hash_expiry::httl),
     ("hpersist", -5, WRITE, ONE, hash_expiry::hpersist),
     ("scard zcard llen xlen", 2, READ, ONE, members::length),
@@ -304,10 +302,6 @@ impl Spec {
 
     pub(crate) fn is_script(&self) -> bool {
         self.name.starts_with("eval") || self.name.starts_with("fcall")
-    }
-
-    pub(crate) fn needs_format_3(&self) -> bool {
-        self.flags & FORMAT_3 != 0
     }
 
     pub(crate) fn run(&self, context: &Context, args: &[Bytes]) -> Result<Reply> {

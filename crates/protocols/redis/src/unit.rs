@@ -123,7 +123,7 @@ impl Unit {
 }
 
 /// The long arguments that the commands of one batch have in common. Each run of a script has its whole source, so a few
-/// would otherwise fill a batch. References belong to the grid's format version 3.
+/// would otherwise fill a batch.
 #[doc(hidden)]
 #[derive(Default)]
 pub struct Repeated(Vec<Bytes>);

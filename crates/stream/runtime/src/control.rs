@@ -7,7 +7,7 @@ use super::service::{PipelineService, Push, StateKey};
 use super::{BackupAction, BackupStatus, Checkpoints, SavepointInfo, SavepointStatus, SavepointWork};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use keystead_base::clock::{self, Instant};
+use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{KeyCodec, MapSpec, redis};
 use keystead_connectors::store::redact;
@@ -23,8 +23,6 @@ const MAX_DEFINITION_BYTES: usize = 256 << 10;
 /// The name leaves room for the suffix of its map of dead letters.
 const MAX_NAME_BYTES: usize = 100;
 const MAX_MAP_NAME_BYTES: usize = 128;
-/// A member that has just started needs a moment to report its version.
-const REPORT_WAIT: Duration = Duration::from_secs(3);
 /// Starts the error of a cancellation's reply, which tells it from the one with which the pipeline had failed.
 const LEFT_BEHIND: &str = "a replication slot may be left";
 
@@ -146,7 +144,7 @@ impl Runtime {
         let cluster = &self.env.cluster;
         cluster.refresh().await?;
         let plan = |view: &MetaView| check(view).and_then(|()| pipelines::launch(view, row));
-        if !self.planned(&plan).await?.is_empty() {
+        if !plan(&cluster.view())?.is_empty() {
             // A restored pipeline may have read its bounded sources to their end.
             for source in row.map_sources().filter(|_| row.restore.is_none()) {
                 followed_map(&cluster.view(), &source.map)?;
@@ -155,18 +153,6 @@ impl Runtime {
             cluster.change(&plan).await?;
         }
         Ok(())
-    }
-
-    /// Plans a change that needs a format version, once the members have had time to report theirs.
-    pub(super) async fn planned<T>(&self, plan: &(dyn Fn(&MetaView) -> Result<T> + Sync)) -> Result<T> {
-        let until = Instant::now() + REPORT_WAIT;
-        loop {
-            match plan(&self.env.cluster.view()) {
-                Err(error) if error.code == Code::ProtocolMismatch && Instant::now() < until => {}
-                changes => return changes,
-            }
-            clock::sleep(Duration::from_millis(50)).await;
-        }
     }
 
     /// A pipeline's row, at least as new as this call.

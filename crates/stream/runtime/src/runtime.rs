@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant, Random, Threads, WallClock};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{NodeId, RunId};
-use keystead_meta::pipelines::{self, CONVERSIONS_VERSION, Capabilities, PipelineRow, PipelineState};
+use keystead_meta::pipelines::{self, Capabilities, PipelineRow, PipelineState};
 use keystead_meta::{self as meta, MemberRow, MetaView, Versioned};
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::{Dataflow, Factory, contain};
@@ -276,24 +276,20 @@ impl Runtime {
 
     /// The report for this peer's member row. A kind whose code does not fit a running pipeline is left out, so
     /// that the partitions are led by peers whose code does.
-    pub fn capabilities(&self, incarnation: u64) -> Capabilities {
+    pub fn capabilities(&self) -> Capabilities {
         let view = self.env.cluster.view();
         let is_unfit = |row: &PipelineRow| self.launched(row.launch).is_some_and(|launched| launched.is_err());
         let fits = |kind: &&String| {
             !view.extensions.pipelines.all().any(|each| each.row.kind == **kind && is_unfit(&each.row))
         };
-        Capabilities {
-            incarnation,
-            version: CONVERSIONS_VERSION,
-            pipelines: self.kinds.keys().filter(fits).cloned().collect(),
-        }
+        Capabilities { pipelines: self.kinds.keys().filter(fits).cloned().collect() }
     }
 
     /// Updates the member row if the capabilities have changed.
     fn advertise(&self, view: &MetaView) -> Option<Task> {
         let cluster = self.env.cluster.clone();
         let member = view.member(cluster.me()).filter(|member| member.incarnation == cluster.incarnation())?;
-        let row = MemberRow { extra: self.capabilities(member.incarnation.0).to_extra(), ..member.clone() };
+        let row = MemberRow { extra: self.capabilities().to_extra(), ..member.clone() };
         meta::member_change(view, &row).ok().filter(|changes| !changes.is_empty())?;
         Some(spawn(async move {
             let extra = row.extra;

@@ -31,9 +31,9 @@ pub struct Push {
 /// Pipelines, as clients see them.
 ///
 /// Every call is idempotent, so callers may retry it on any peer. Each retries internally through a failover until its
-/// `timeout`. Errors reuse the released codes: `NoSuchJob` for an unknown pipeline, stage or state, `NoSuchTask` for
+/// `timeout`. Errors reuse the general codes: `NoSuchJob` for an unknown pipeline, stage or state, `NoSuchTask` for
 /// an unknown kind, `InvalidRequest` for wrong arguments, `ConditionFailed` for a name that is taken or a state that
-/// does not allow the call, `ProtocolMismatch` while older peers are members.
+/// does not allow the call.
 #[async_trait::async_trait]
 pub trait PipelineService: Send + Sync + 'static {
     /// The kinds of pipeline that this peer can launch.

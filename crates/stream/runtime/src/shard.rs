@@ -2,7 +2,7 @@
 //!
 //! Operators and the runtime name those rows by the slot number of operator state. In the partition they have a number
 //! of their shard's own, so that they move with its keys in a split or merge. Only a shard that was launched as a whole
-//! partition of the grid's bootstrap stores them unchanged, as format version 2 does.
+//! partition of the grid's bootstrap stores them unchanged.
 
 use crate::cluster::Cluster;
 use crate::layout::Layout;

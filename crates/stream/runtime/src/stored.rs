@@ -32,7 +32,7 @@ pub(super) struct ProgressRow {
     pub events_in: u64,
     pub events_out: u64,
     pub late: u64,
-    /// Always 0 for a sink, as version 0.1.1 expects: its dead letters are the events that came in and did not go out.
+    /// Always 0 for a sink: its dead letters are the events that came in and did not go out.
     pub dead_letters: u64,
     pub metrics: Metrics,
     /// A stage, by input and sender: every record below this position has been processed.

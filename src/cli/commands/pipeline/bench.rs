@@ -21,11 +21,9 @@ const SILENCE: Duration = Duration::from_secs(2);
 pub(crate) async fn bench(pipelines: &Pipelines, args: &BenchArgs, out: Out<'_>) -> Result<()> {
     let mut signals = Signals::new()?;
     let name = format!("bench-{:08x}", SystemRandom.next_u64() as u32);
-    let mut arguments = json!({ "events": args.ops, "users": args.keys, "total": args.total, "rate": args.rate });
-    // Earlier releases refuse the field.
-    if args.skewed {
-        arguments["skewed"] = true.into();
-    }
+    let arguments = json!({
+        "events": args.ops, "users": args.keys, "total": args.total, "rate": args.rate, "skewed": args.skewed,
+    });
     let pipeline = pipelines.get(&name);
     let measured = match pipelines.launch_as(&name, "bench", &arguments).await {
         Ok(_) => tokio::select! {

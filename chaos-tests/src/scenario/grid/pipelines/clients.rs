@@ -28,8 +28,6 @@ impl Run {
         loop {
             match client.pipelines().launch(NAME, &self.workload).await {
                 Ok(pipeline) => return (client, pipeline),
-                // A member that has not started since it joined has not reported its version.
-                Err(error) if error.code == Code::ProtocolMismatch => crate::event!(&life.name, "launch: {error}"),
                 failed => drop(self.answer(life, "launch", failed)),
             }
             sleep(RETRY).await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 const WINDOW: Duration = Duration::from_millis(500);
 /// A shorter wait is never refused.
 const MIN_WAIT: Duration = Duration::from_millis(100);
-/// How a refusal begins. Its code is the one that waiting would have given, on which released peers and clients allow
+/// How a refusal begins. Its code is the one that waiting would have given, on which peers and clients allow
 /// their next attempt more time.
 const SHED: &str = "the queue is too long";
 

@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 
 /// The map that holds the keys.
 pub const MAP: &str = "redis";
-/// The grid's format version from which Redis commands run.
-pub const FORMAT_VERSION: u32 = 2;
 
 /// The number of databases.
 pub const DATABASES: u8 = 16;

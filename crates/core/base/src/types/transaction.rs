@@ -5,8 +5,6 @@ use super::{Condition, Slot, StoredValue, TaskPayload, Value};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The grid's format version from which a transaction can span partitions.
-pub const FORMAT_VERSION: u32 = 3;
 
 /// Checks all conditions, and then performs all actions in order, at one moment. If a condition fails, nothing happens.
 /// It runs in the partition of its [first key](Transaction::first_key), and its reply is an [`Outcome`].

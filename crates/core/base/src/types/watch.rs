@@ -153,7 +153,7 @@ const VERSION: u8 = 1;
 
 /// The gRPC metadata key with which a client asks for tokens that name their [`Origin`].
 pub const BIND_TOKENS: &str = "keystead-bind-tokens";
-/// An origin is stored as positions of partitions that cannot exist, which release 0.1.0 reads and ignores.
+/// An origin is stored as positions of partitions that cannot exist.
 const ORIGIN: [PartitionId; 3] = [PartitionId(u32::MAX - 2), PartitionId(u32::MAX - 1), PartitionId(u32::MAX)];
 
 /// The peer that issued a token, and how far its log was. Revisions repeat after a restore and in other grids; this

@@ -6,7 +6,6 @@ use super::{Change, Range, TableRow, store};
 use crate::codec::Extra;
 use crate::moves::{candidates, has_quorum};
 use crate::pause::same_pause;
-use crate::pipelines::{TABLES_VERSION, activate};
 use crate::planner::{issue, missing};
 use crate::{Liveness, MemberIntent, MetaKey, MetaView, MoveReason, PlacementRow, RowChange, ring};
 use keystead_base::config::MAX_PARTITIONS;
@@ -110,7 +109,7 @@ impl MetaView {
 /// Pins the number of partitions, or without one lets the grid choose it.
 ///
 /// # Errors
-/// `InvalidRequest` or `ConditionFailed` for a count that cannot be reached; those of [`activate`].
+/// `InvalidRequest` or `ConditionFailed` for a count that cannot be reached.
 pub fn set_count(view: &MetaView, count: Option<u32>) -> Result<Vec<RowChange>> {
     let before = table_of(view)?;
     let mut table = TableRow { is_automatic: count.is_none(), ..before.clone() };
@@ -121,7 +120,7 @@ pub fn set_count(view: &MetaView, count: Option<u32>) -> Result<Vec<RowChange>> 
     if view.partition_table() == Some(&table) {
         return Ok(Vec::new());
     }
-    Ok([activate(view, TABLES_VERSION)?, vec![store(view, Some(&table))?]].concat())
+    Ok(vec![store(view, Some(&table))?])
 }
 
 /// The nodes with a replica of these partitions.

@@ -1,6 +1,6 @@
 //! The table of partitions: which slots each has, the splits and merges in progress, and the retired partitions.
 //!
-//! A grid without this row has the partitions of its bootstrap. The row belongs to format version 3. Partition ids are
+//! A grid without this row has the partitions of its bootstrap. Partition ids are
 //! never issued twice.
 
 mod changes;

@@ -4,7 +4,6 @@ use super::changes::{check_count, table_of};
 use super::shards::check_divisible;
 use super::{AUTOMATIC, TableRow, store};
 use crate::codec::Row;
-use crate::pipelines::{TABLES_VERSION, activate};
 use crate::{GridRow, MetaKey, MetaView, RowChange};
 use bytes::Bytes;
 use keystead_base::config::MAX_PARTITIONS;
@@ -43,7 +42,7 @@ pub fn count_for_peers(peers: u32) -> u32 {
     }
 }
 
-/// Marks the rows of a new grid as those of one that chooses its count. Older peers keep the mark and ignore it.
+/// Marks the rows of a new grid as those of one that chooses its count.
 ///
 /// # Errors
 /// When the grid's row cannot be read or encoded.
@@ -110,15 +109,15 @@ pub fn propose(view: &MetaView, demand: Demand) -> Option<Proposal> {
 /// Makes a proposal the wanted count. No changes if the count is no longer automatic, or is wanted for this reason.
 ///
 /// # Errors
-/// If the count cannot be reached; those of [`activate`].
+/// If the count cannot be reached.
 pub fn adopt(view: &MetaView, proposal: &Proposal) -> Result<Vec<RowChange>> {
     let table = table_of(view)?;
-    // The table's row shuts out older peers, so a reason alone does not create it.
+    // A grid that keeps its first partitions needs no row, so a reason alone does not create one.
     let has_new_reason = view.partition_table().is_some() && table.reason != proposal.reason;
     if !table.is_automatic || (table.wanted == proposal.count && !has_new_reason) {
         return Ok(Vec::new());
     }
     check_count(view, &table, proposal.count)?;
     let table = TableRow { wanted: proposal.count, reason: proposal.reason.clone(), ..table };
-    Ok([activate(view, TABLES_VERSION)?, vec![store(view, Some(&table))?]].concat())
+    Ok(vec![store(view, Some(&table))?])
 }

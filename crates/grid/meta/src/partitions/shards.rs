@@ -55,9 +55,7 @@ impl MetaView {
     pub fn shards_at_launch(&self) -> u32 {
         let mut shards = match self.partition_table() {
             Some(table) => table.counts().max().unwrap_or(1),
-            None if self.has_automatic_count() && !self.has_member_before(crate::pipelines::TABLES_VERSION) => {
-                self.first_partitions()
-            }
+            None if self.has_automatic_count() => self.first_partitions(),
             None => return self.first_partitions(),
         };
         while shards < LEAST_SHARDS {

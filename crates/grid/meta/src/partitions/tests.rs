@@ -1,22 +1,16 @@
 //! Tests of splits, merges and the automatic count against a fake meta map.
 
 use super::super::testing::Rows;
-use super::super::{Liveness, formed, member_change, pause};
+use super::super::{Liveness, formed, pause};
 use super::*;
+use crate::pipelines::launch;
 use crate::pipelines::tests::pipeline;
-use crate::pipelines::{Capabilities, TABLES_VERSION, launch};
-use crate::rows::MemberRow;
 use keystead_base::error::Code;
-use keystead_base::types::{GroupId, Incarnation};
+use keystead_base::types::GroupId;
 
-/// A grid whose members all know the newest format, and whose partitions are formed.
+/// A grid whose partitions are formed.
 fn grid(founders: u64, partitions: u32) -> Rows {
     let mut rows = Rows::founded_with(founders, partitions, 3);
-    for member in rows.view().members.values() {
-        let extra = Capabilities { incarnation: 1, version: TABLES_VERSION, pipelines: Vec::new() }.to_extra();
-        let row = MemberRow { incarnation: Incarnation(1), extra, ..member.row.clone() };
-        rows.write_all(&member_change(&rows.view(), &row).expect("encodes"));
-    }
     form(&mut rows);
     rows
 }
@@ -98,8 +92,6 @@ fn a_count_that_cannot_be_reached_is_refused() {
         let error = set_count(&view, Some(count)).expect_err("refused");
         assert!(error.code == Code::InvalidRequest && error.to_string().contains(words), "{error}");
     }
-    let with_older_members = Rows::founded_with(3, 12, 3).view();
-    assert_eq!(set_count(&with_older_members, Some(6)).map_err(|error| error.code), Err(Code::ProtocolMismatch));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests of the version gate, id allocation and leader eligibility.
+//! Tests of id allocation and leader eligibility.
 
 use super::*;
 use crate::member_change;
@@ -34,21 +34,24 @@ pub(crate) fn pipeline(name: &str) -> PipelineRow {
     }
 }
 
-/// A member reports a new incarnation: with these kinds, or as a release that knows no capabilities.
-fn restart(rows: &mut Rows, node: u64, kinds: Option<&[&str]>) {
+/// A member reports a new incarnation, which can run these kinds.
+fn restart(rows: &mut Rows, node: u64, kinds: &[&str]) {
     let view = rows.view();
     let member = view.member(NodeId(node)).expect("a member");
-    let incarnation = member.incarnation.0 + 1;
-    let report = |kinds: &[&str]| {
-        let pipelines = kinds.iter().map(|kind| (*kind).to_owned()).collect();
-        Capabilities { incarnation, version: PIPELINES_VERSION, pipelines }.to_extra()
-    };
+    let pipelines = kinds.iter().map(|kind| (*kind).to_owned()).collect();
     let row = MemberRow {
-        incarnation: Incarnation(incarnation),
-        extra: kinds.map(report).unwrap_or_default(),
+        incarnation: Incarnation(member.incarnation.0 + 1),
+        extra: Capabilities { pipelines }.to_extra(),
         ..member.clone()
     };
     rows.write_all(&member_change(&view, &row).expect("a change"));
+}
+
+#[test]
+fn a_stored_report_with_further_fields_is_read() {
+    let report = serde_json::json!({"incarnation": 4, "version": 3, "pipelines": ["k"]});
+    let extra = Extra::from_iter([(CAPABILITIES.to_owned(), report)]);
+    assert_eq!(Capabilities::of(&MemberRow { extra, ..crate::testing::member(1) }).pipelines, ["k"]);
 }
 
 #[test]
@@ -66,36 +69,10 @@ fn a_pipeline_row_has_golden_bytes() {
 }
 
 #[test]
-fn the_first_launch_needs_every_member_to_be_new_in_its_current_incarnation() {
-    let mut rows = Rows::founded(2);
-    let refusal = |rows: &Rows| launch(&rows.view(), &pipeline("p")).expect_err("refused");
-    restart(&mut rows, 11, Some(&["k"]));
-    assert!(refusal(&rows).code == Code::ProtocolMismatch && refusal(&rows).what.ends_with(": n2"));
-    restart(&mut rows, 22, Some(&["k"]));
-    let overtaken = launch(&rows.view(), &pipeline("p")).expect("planned");
-    restart(&mut rows, 11, None);
-    assert!(refusal(&rows).what.ends_with(": n1"), "the report of a downgraded member is void");
-    assert!(overtaken.iter().any(|change| rows.clone().write(change).is_err()), "a launch loses against a downgrade");
-    assert_eq!(rows.view().active_version(), 1);
-    restart(&mut rows, 11, Some(&["k"]));
-    rows.write_all(&launch(&rows.view(), &pipeline("p")).expect("planned"));
-    assert_eq!(rows.view().active_version(), 2);
-}
-
-#[test]
-fn only_a_member_that_has_reported_an_earlier_version_is_older() {
-    let mut rows = Rows::founded(2);
-    assert!(!rows.view().has_member_before(CONVERSIONS_VERSION));
-    restart(&mut rows, 11, Some(&["k"]));
-    let is_older = [PIPELINES_VERSION, CONVERSIONS_VERSION].map(|version| rows.view().has_member_before(version));
-    assert_eq!(is_older, [false, true]);
-}
-
-#[test]
 fn ids_are_never_issued_twice_and_only_members_with_the_code_lead() {
     let mut rows = Rows::founded(2);
-    restart(&mut rows, 11, Some(&["k"]));
-    restart(&mut rows, 22, Some(&[]));
+    restart(&mut rows, 11, &["k"]);
+    restart(&mut rows, 22, &[]);
     let leaders = |rows: &Rows, alive: &[u64]| {
         let view = rows.view();
         [11, 22].map(|node| view.may_lead(view.member(NodeId(node)).expect("a member"), |node| alive.contains(&node.0)))

@@ -28,8 +28,6 @@ pub struct GridRow {
     pub replicas: usize,
     /// Bootstrap time, in Unix milliseconds.
     pub created_ms: u64,
-    /// Entry kinds above this version are not written.
-    pub active_version: u32,
     /// Fields of later versions.
     #[serde(flatten)]
     pub extra: Extra,

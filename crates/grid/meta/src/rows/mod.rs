@@ -101,7 +101,7 @@ pub struct MapRow {
 pub struct DroppedRow {
     /// The name that it had.
     pub name: String,
-    /// The map's descriptor, returned when the drop is retried. Rows written by older peers lack it.
+    /// The map's descriptor, returned when the drop is retried. Not every stored row has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub map: Option<MapDescriptor>,
     /// Fields of later versions.
@@ -159,12 +159,11 @@ mod tests {
                 partitions: 64,
                 replicas: 3,
                 created_ms: 9,
-                active_version: 1,
                 extra: extra.clone(),
             },
             concat!(
                 r#"{"grid":"fffffffffffffffffffffffffffffffe","founders":[{"node":"0000000000000001","address":"a:1"}],"#,
-                r#""partitions":64,"replicas":3,"created_ms":9,"active_version":1}"#
+                r#""partitions":64,"replicas":3,"created_ms":9}"#
             ),
         );
         golden(
@@ -354,7 +353,6 @@ mod tests {
                 partitions: number,
                 replicas: 3,
                 created_ms,
-                active_version: number,
                 extra: extra.clone(),
             };
             prop_assert_eq!(GridRow::decode(&row.encode().expect("encodes")).expect("decodes"), row);

@@ -11,6 +11,7 @@ mod codec;
 mod links;
 
 use super::{Datagrams, Gossip, GossipConfig, Links, LivePeers, Membership, PeerGossip};
+use crate::peer::PROTOCOL_VERSION;
 use ::chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport, UdpTransport};
 use ::chitchat::{
     ChitchatConfig, ChitchatEnvelope, ChitchatHandle, ChitchatId, ChitchatMessage, FailureDetectorConfig, NodeState,
@@ -24,9 +25,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
-
-/// Peers with different cluster ids ignore each other. Increment the number only for incompatible changes.
-const CLUSTER: &str = "keystead-gossip-1";
 
 const NAME: &str = "name";
 const ADDRESS: &str = "address";
@@ -128,7 +126,8 @@ impl ChitchatMembership {
         let (node, incarnation) = (config.me.node.to_string(), config.me.incarnation.0);
         ChitchatConfig {
             chitchat_id: ChitchatId::new(node, incarnation, advertise),
-            cluster_id: CLUSTER.to_owned(),
+            // Peers of different versions ignore each other, so that neither takes the other for alive.
+            cluster_id: format!("keystead-gossip-{PROTOCOL_VERSION}"),
             gossip_interval: self.options.interval,
             listen_addr: listen,
             seed_nodes: config.seeds.clone(),

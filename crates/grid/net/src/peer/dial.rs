@@ -133,7 +133,7 @@ async fn greet(context: &Context, io: GatedIo) -> Result<Greeted, Failure> {
         return Err(Failure::refused(unreachable(failure.what.clone())));
     }
     let peer = match first.and_then(io::Result::ok).map(|first| first.content) {
-        Some(Some(to_caller::Content::Greeting(greeting))) => me.accept_from(&greeting, context.oldest()),
+        Some(Some(to_caller::Content::Greeting(greeting))) => me.accept(&greeting),
         Some(Some(to_caller::Content::Refused(error))) => Err(decode_error(&error)),
         Some(_) => Err(Error::new(Code::ProtocolMismatch, "the peer sent no handshake")),
         None => return Err(Failure::cut(unreachable("the connection closed during the handshake".to_owned()))),

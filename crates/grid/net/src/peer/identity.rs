@@ -6,11 +6,10 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GridId, Incarnation, NodeId};
 use std::sync::Arc;
 
-/// The oldest protocol that this version speaks.
-pub const PROTOCOL_MIN: u32 = 1;
-/// The newest protocol that this version speaks. Protocol 2 adds the frames of pipelines, and 3 the restores
-/// that convert state.
-pub const PROTOCOL_MAX: u32 = 3;
+/// The version of the messages between peers. All peers of a grid have the same.
+///
+/// Raise it for any change that a running peer of the present version would misread. The upgrade then stops all peers.
+pub const PROTOCOL_VERSION: u32 = 4;
 
 /// A peer's identity, as sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,44 +31,42 @@ impl PeerIdentity {
             node: self.node.0,
             incarnation: self.incarnation.0,
             name: self.name.to_string(),
-            protocol_min: PROTOCOL_MIN,
-            protocol_max: PROTOCOL_MAX,
+            protocol_min: PROTOCOL_VERSION,
+            protocol_max: PROTOCOL_VERSION,
         }
     }
 
-    /// Parses a handshake and rejects an incompatible peer.
+    /// Parses a handshake, and rejects a peer of another protocol version or another grid.
     pub(super) fn accept(&self, greeting: &Greeting) -> Result<PeerIdentity> {
-        let them = format!("peer {} ({})", greeting.name, NodeId(greeting.node));
-        if greeting.protocol_min > PROTOCOL_MAX || greeting.protocol_max < PROTOCOL_MIN {
-            let range = (greeting.protocol_min, greeting.protocol_max);
-            let what = format!("they speak protocols {range:?}, we speak {:?}", (PROTOCOL_MIN, PROTOCOL_MAX));
-            return Err(Error::new(Code::ProtocolMismatch, what).at(them));
+        let peer = PeerIdentity::of(greeting)?;
+        if !(greeting.protocol_min..=greeting.protocol_max).contains(&PROTOCOL_VERSION) {
+            let what = format!(
+                "peer {} speaks protocol version {}, and peer {} version {PROTOCOL_VERSION}",
+                peer.name, greeting.protocol_max, self.name
+            );
+            let remedy = "run the same release on all peers: stop the older peer, upgrade it and start it again";
+            return Err(Error::new(Code::ProtocolMismatch, what).remedy(remedy));
         }
-        let grid = match greeting.grid.len() {
-            0 => None,
-            _ => match <[u8; 16]>::try_from(greeting.grid.as_ref()) {
-                Ok(bytes) => Some(GridId(u128::from_be_bytes(bytes))),
-                Err(_) => return Err(Error::new(Code::ProtocolMismatch, "a grid id of the wrong length").at(them)),
-            },
-        };
-        let peer = PeerIdentity {
-            grid,
-            node: NodeId(greeting.node),
-            incarnation: Incarnation(greeting.incarnation),
-            name: greeting.name.as_str().into(),
-        };
         self.same_grid(&peer)?;
         Ok(peer)
     }
 
-    /// As [`PeerIdentity::accept`], and refuses a peer that is older than the grid's active version.
-    pub(super) fn accept_from(&self, greeting: &Greeting, oldest: u32) -> Result<PeerIdentity> {
-        let peer = self.accept(greeting)?;
-        if greeting.protocol_max < oldest {
-            let what = format!("the grid uses format version {oldest}; this peer supports {}", greeting.protocol_max);
-            return Err(Error::new(Code::ProtocolMismatch, what).at(format!("peer {} ({})", peer.name, peer.node)));
-        }
-        Ok(peer)
+    /// The sender of a handshake.
+    pub(super) fn of(greeting: &Greeting) -> Result<PeerIdentity> {
+        let them = || format!("peer {} ({})", greeting.name, NodeId(greeting.node));
+        let grid = match greeting.grid.len() {
+            0 => None,
+            _ => match <[u8; 16]>::try_from(greeting.grid.as_ref()) {
+                Ok(bytes) => Some(GridId(u128::from_be_bytes(bytes))),
+                Err(_) => return Err(Error::new(Code::ProtocolMismatch, "a grid id of the wrong length").at(them())),
+            },
+        };
+        Ok(PeerIdentity {
+            grid,
+            node: NodeId(greeting.node),
+            incarnation: Incarnation(greeting.incarnation),
+            name: greeting.name.as_str().into(),
+        })
     }
 
     /// Rejects a peer of another grid. A peer without a grid is admitted, and the handler decides.

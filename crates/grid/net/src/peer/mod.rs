@@ -21,6 +21,7 @@ mod lane;
 mod link;
 mod pack;
 mod positions;
+mod probe;
 mod relay;
 mod round_trips;
 mod server;
@@ -30,7 +31,8 @@ mod wire;
 
 pub use alarms::FalseAlarms;
 pub use error_codec::{decode_error, encode_error};
-pub use identity::{PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity};
+pub use identity::{PROTOCOL_VERSION, PeerIdentity};
+pub use probe::{Probed, probe};
 pub use relay::RELAY;
 pub use round_trips::{MAX_ROUND_TRIP, RoundTrips};
 pub use server::PeerService;

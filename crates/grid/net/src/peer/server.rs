@@ -35,16 +35,14 @@ impl PeerService {
         PeerService { context, handler }
     }
 
-    /// Reads the handshake; returns the caller and its newest protocol.
-    async fn greeted(&self, me: &PeerIdentity, inbound: &mut Incoming<ToCallee>) -> Result<(PeerIdentity, u32)> {
+    /// Reads the handshake; returns the caller.
+    async fn greeted(&self, me: &PeerIdentity, inbound: &mut Incoming<ToCallee>) -> Result<PeerIdentity> {
         if self.context.stop.is_cancelled() {
             return Err(Error::new(Code::ShuttingDown, "this peer is shutting down"));
         }
         let first = clock::timeout(self.context.config.connect_timeout, inbound.next()).await;
         match first {
-            Ok(Some(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) })) => {
-                me.accept_from(&greeting, self.context.oldest()).map(|from| (from, greeting.protocol_max))
-            }
+            Ok(Some(ToCallee { content: Some(to_callee::Content::Greeting(greeting)) })) => me.accept(&greeting),
             _ => Err(Error::new(Code::ProtocolMismatch, "the caller sent no handshake")),
         }
     }
@@ -66,7 +64,7 @@ impl RawService for PeerService {
         };
         let sent = outbound.send(&ToCaller { content: Some(content) }).await;
         match (greeted, sent) {
-            (Ok((from, protocol)), Ok(())) => {
+            (Ok(from), Ok(())) => {
                 inbound.allow(self.context.config.grpc.max_message_bytes);
                 let positions = &self.context.positions;
                 (inbound.position, outbound.position) = (positions.slot(&from), positions.own());
@@ -78,7 +76,6 @@ impl RawService for PeerService {
                     handler: self.handler.clone(),
                     me,
                     from: Arc::new(from),
-                    protocol,
                     outbox,
                     permits: Arc::new(Semaphore::new(self.context.config.max_handlers)),
                     group_counts: Arc::default(),
@@ -142,8 +139,6 @@ struct Session {
     /// The local identity sent in the handshake.
     me: PeerIdentity,
     from: Arc<PeerIdentity>,
-    /// The caller's newest protocol.
-    protocol: u32,
     /// Bounded by `permits`: each response holds a permit until it is packed.
     outbox: ResponseSender,
     permits: Arc<Semaphore>,
@@ -212,10 +207,6 @@ impl Session {
             let Some(ToCallee { content: Some(to_callee::Content::Requests(requests)) }) = message else {
                 break Ended::Remotely;
             };
-            // The grid's version was raised after the handshake. The next handshake is rejected with the reason.
-            if self.protocol < self.context.oldest() {
-                break Ended::Locally;
-            }
             if let [first] = &requests.frames[..]
                 && first.kind == u32::from(RELAY)
                 && !is_used

@@ -111,27 +111,34 @@ async fn no_call_is_lost_when_the_callee_joins_the_grid_of_the_caller() {
 }
 
 #[test]
-fn greetings_without_a_common_protocol_are_refused() {
+fn greetings_of_another_protocol_version_are_refused() {
     let me = PeerIdentity { grid: None, node: NodeId(1), incarnation: Incarnation(1), name: "a".into() };
     let mut greeting = me.greeting();
     assert_eq!(me.accept(&greeting), Ok(me.clone()));
-    (greeting.protocol_min, greeting.protocol_max) = (PROTOCOL_MAX + 1, PROTOCOL_MAX + 4);
-    assert_eq!(me.accept(&greeting).expect_err("too new").code, Code::ProtocolMismatch);
-    (greeting.protocol_min, greeting.protocol_max) = (0, PROTOCOL_MIN - 1);
-    assert_eq!(me.accept(&greeting).expect_err("too old").code, Code::ProtocolMismatch);
+    for range in [(1, 1), (1, 2), (1, 3), (PROTOCOL_VERSION + 1, PROTOCOL_VERSION + 1)] {
+        (greeting.protocol_min, greeting.protocol_max) = range;
+        let error = me.accept(&greeting).expect_err("another version");
+        assert_eq!(error.code, Code::ProtocolMismatch);
+        assert!(error.what.contains(&format!("protocol version {}", range.1)), "{error}");
+    }
     (greeting.protocol_min, greeting.protocol_max) = (0, 9);
     assert!(me.accept(&greeting).is_ok());
     greeting.grid = Bytes::from_static(b"short");
     assert_eq!(me.accept(&greeting).expect_err("damaged").code, Code::ProtocolMismatch);
 }
 
-#[test]
-fn a_peer_of_protocol_1_is_accepted_until_the_grid_requires_more() {
-    let me = PeerIdentity { grid: None, node: NodeId(1), incarnation: Incarnation(1), name: "a".into() };
-    let mut older = me.greeting();
-    older.protocol_max = 1;
-    assert_eq!((me.accept_from(&older, 1), me.accept_from(&me.greeting(), 2)), (Ok(me.clone()), Ok(me.clone())));
-    assert_eq!(me.accept_from(&older, 2).expect_err("too old").code, Code::ProtocolMismatch);
+#[tokio::test]
+async fn a_peer_refuses_an_older_caller_and_answers_a_probe() {
+    use grid_proto::keystead::peer::v1::{Greeting, to_caller};
+    let fixture = Fixture::tcp();
+    let peer = fixture.peer(2, GRID).await;
+    let older = Greeting { node: 1, name: "old".to_owned(), protocol_min: 1, protocol_max: 3, ..Greeting::default() };
+    let answer = probe::exchange(&crate::TcpNetwork, &peer.address, older).await.expect("an answer");
+    let Some(to_caller::Content::Refused(error)) = answer.content else { panic!("{answer:?}") };
+    assert!(decode_error(&error).what.starts_with("peer old speaks protocol version 3"));
+
+    let Probed { identity, protocol_version } = probe(&crate::TcpNetwork, &peer.address).await.expect("an answer");
+    assert_eq!((identity.node, identity.grid, protocol_version), (NodeId(2), GRID.map(GridId), PROTOCOL_VERSION));
 }
 
 #[test]
@@ -142,13 +149,9 @@ fn the_wire_format_is_fixed() {
     let encoded = |greeting| ToCallee { content: Some(to_callee::Content::Greeting(greeting)) }.encode_to_vec();
     let golden: &[u8] = &[
         0x0A, 36, 0x0A, 16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0x11, 2, 0, 0, 0, 0, 0, 0, 0, 0x18, 3,
-        0x22, 1, b'a', 0x28, 1, 0x30, 2,
+        0x22, 1, b'a', 0x28, 4, 0x30, 4,
     ];
-    let mut version_2 = me.greeting();
-    version_2.protocol_max = 2;
-    assert_eq!(encoded(version_2), golden);
-    // Version 3 differs only in its highest protocol, the last byte.
-    assert_eq!(encoded(me.greeting()), [&golden[..golden.len() - 1], &[3]].concat());
+    assert_eq!(encoded(me.greeting()), golden);
     let frame = RequestFrame { id: 1, group: 2, kind: 3, deadline_ms: 4, payload: Bytes::from_static(b"x") };
     let requests = ToCallee { content: Some(to_callee::Content::Requests(Requests { frames: vec![frame] })) };
     let golden: &[u8] = &[0x12, 13, 0x0A, 11, 0x08, 1, 0x10, 2, 0x18, 3, 0x20, 4, 0x2A, 1, b'x'];

@@ -13,7 +13,7 @@ use grid_proto::keystead::peer::v1::RequestFrame;
 use keystead_base::error::Result;
 use keystead_base::types::{GroupId, Incarnation, NodeId};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::broadcast;
@@ -32,15 +32,9 @@ pub(super) struct Context {
     pub(super) positions: Arc<Positions>,
     pub(super) stop: CancellationToken,
     events: broadcast::Sender<PeerEvent>,
-    oldest: AtomicU32,
 }
 
 impl Context {
-    /// The oldest protocol that other peers may speak.
-    pub(super) fn oldest(&self) -> u32 {
-        self.oldest.load(Ordering::Relaxed)
-    }
-
     pub(super) fn notify(&self, event: PeerEvent) {
         // There may be no subscribers.
         drop(self.events.send(event));
@@ -81,7 +75,6 @@ impl PeerTransport {
             positions: Arc::default(),
             stop: CancellationToken::new(),
             events,
-            oldest: super::PROTOCOL_MIN.into(),
         };
         Arc::new(PeerTransport { context: Arc::new(context), slots: Mutex::default() })
     }
@@ -168,11 +161,6 @@ impl PeerTransport {
     /// The service for other peers' calls, served on the same address as clients.
     pub fn service(&self, handler: Arc<dyn PeerHandler>) -> Arc<PeerService> {
         Arc::new(PeerService::new(self.context.clone(), handler))
-    }
-
-    /// From now on, refuses peers whose newest protocol is older than this.
-    pub fn require_protocol(&self, oldest: u32) {
-        self.context.oldest.fetch_max(oldest, Ordering::Relaxed);
     }
 
     /// Announces this log position with every message on connections that are opened from now on.

@@ -22,8 +22,7 @@ pub(super) const OPENING: &[u8] = b"KSPEER1\n";
 const MAX_GREETING: usize = 64 << 10;
 /// A buffer that has grown beyond this is not kept.
 const KEPT_BUFFER: usize = 2 << 20;
-/// The protobuf key of field 15, a fixed64, which opens a message with its sender's log position. Release 0.1.0 skips
-/// it as unknown.
+/// The protobuf key of field 15, a fixed64, which opens a message with its sender's log position.
 const POSITION_KEY: u8 = 15 << 3 | 1;
 /// The length of that field.
 const POSITION_BYTES: usize = 9;

@@ -71,8 +71,7 @@ impl Access {
     /// Checks, applies and audits a change. This peer enforces it when the call returns.
     ///
     /// # Errors
-    /// `Unauthorized`; those of the change's rules; `ProtocolMismatch` while a member runs a release without users;
-    /// those of the meta group.
+    /// `Unauthorized`; those of the change's rules; those of the meta group.
     pub async fn change(&self, caller: &Caller, change: &Change) -> Result<Changed> {
         let outcome = self.apply(caller, change).await;
         // The check has audited a refusal.
@@ -121,7 +120,7 @@ impl Access {
                 }
             }
             let after = self.changed(caller, &before, &id, change)?;
-            let changes = rows::replace(view, after.encode().map_err(coded)?)?;
+            let changes = vec![rows::replace(view, after.encode().map_err(coded)?)];
             *changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Changed { before, after });
             Ok(changes)
         };
@@ -148,16 +147,13 @@ impl Access {
         let (metadata, until) = (&self.parts.metadata, Instant::now() + MEMBERS_WAIT);
         loop {
             let unreachable = metadata.unreachable().await.join(", ");
-            let outcome = match unreachable.is_empty() {
-                true => rows::replace(&metadata.view(), Vec::new()).map(drop),
-                false => Err(Error::new(
-                    Code::ConditionFailed,
-                    format!("every member must learn of the first user, but these are unreachable: {unreachable}"),
-                )
-                .remedy("start them, or remove them")),
-            };
-            if outcome.is_ok() || Instant::now() >= until {
-                return outcome;
+            if unreachable.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                let what =
+                    format!("every member must learn of the first user, but these are unreachable: {unreachable}");
+                return Err(Error::new(Code::ConditionFailed, what).remedy("start them, or remove them"));
             }
             clock::sleep(MEMBERS_POLL).await;
         }
@@ -184,7 +180,7 @@ impl Access {
         metadata.catch_up().await?;
         let is_missing = missing(&metadata.view()).is_some();
         let plan = |view: &MetaView| match missing(view) {
-            Some(own) => rows::replace(view, own.encode().map_err(coded)?),
+            Some(own) => Ok(vec![rows::replace(view, own.encode().map_err(coded)?)]),
             None => Ok(Vec::new()),
         };
         metadata.change(&plan).await.map(|()| is_missing)

@@ -130,9 +130,6 @@ impl Stats {
                     };
                     (true, None, Some(figures))
                 }
-                Err(error) if error.code == Code::ProtocolMismatch => {
-                    (true, Some("the peer runs a version that reports no figures".to_owned()), None)
-                }
                 Err(error) => (false, Some(error.what), None),
             };
             let (name, id, http) = (member.row.name.clone(), node.to_string(), urls.get(node).cloned());
@@ -148,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_has_golden_bytes_and_one_of_another_version_is_read() {
+    fn a_report_has_golden_bytes_and_one_with_other_fields_is_read() {
         let figures = Figures { incarnation: "1".to_owned(), commit_latency: vec![2], ..Figures::default() };
         let report = Report { http: Some("u".to_owned()), figures };
         let golden = b"\x01\x82\xa4http\xa1u\xa7figures\x8a\xabincarnation\xa11\xa9uptime_ms\0\xa8commands\0\

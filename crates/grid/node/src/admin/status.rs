@@ -95,7 +95,7 @@ impl Status {
 
     /// The status of all live members. Members that do not respond are omitted.
     pub(crate) async fn gather(&self) -> BTreeMap<NodeId, StatusReport> {
-        self.gather_from(self.live_others()).await.0
+        self.gather_from(self.live_others()).await
     }
 
     fn live_others(&self) -> Vec<NodeId> {
@@ -125,22 +125,15 @@ impl Status {
         others
     }
 
-    /// Also returns why peers are refused for their release. Gossip takes those for alive.
-    async fn gather_from(&self, others: Vec<NodeId>) -> (BTreeMap<NodeId, StatusReport>, BTreeMap<NodeId, String>) {
-        let asked = others.into_iter().map(|node| async move { (node, self.ask(node, true).await) });
-        let (mut reports, mut refusals) = (BTreeMap::new(), BTreeMap::new());
-        for (node, answer) in futures::future::join_all(asked.collect::<Vec<_>>()).await {
-            match answer {
-                Ok(report) => drop(reports.insert(node, report)),
-                Err(error) if error.code == Code::ProtocolMismatch => drop(refusals.insert(node, error.what)),
-                Err(_) => {}
-            }
-        }
+    async fn gather_from(&self, others: Vec<NodeId>) -> BTreeMap<NodeId, StatusReport> {
+        let asked = others.into_iter().map(|node| async move { Some((node, self.report_of(node, true).await?)) });
+        let answers = futures::future::join_all(asked.collect::<Vec<_>>()).await;
+        let mut reports: BTreeMap<NodeId, StatusReport> = answers.into_iter().flatten().collect();
         reports.insert(self.directory.me(), self.own_report(true));
         for (group, leader, _) in leaders(&reports).values() {
             self.router.note_leader(*group, *leader);
         }
-        (reports, refusals)
+        reports
     }
 
     /// The clocks of some other members. Just after the start, gossip and the metadata may name none yet, so the
@@ -199,7 +192,7 @@ impl Status {
     pub async fn members(&self) -> Vec<MemberInfo> {
         let view = self.directory.view();
         let live = self.directory.live();
-        let (reports, mut refusals) = self.gather_from(self.live_others()).await;
+        let reports = self.gather().await;
         let leaders = leaders(&reports);
         let mut members: Vec<MemberInfo> = Vec::new();
         for (node, row) in &view.members {
@@ -222,7 +215,7 @@ impl Status {
                 },
                 leaders: led.count() as u32,
                 replicas: held.count() as u32,
-                trouble: refusals.remove(node).or_else(|| reports.get(node)?.trouble.clone()),
+                trouble: reports.get(node).and_then(|report| report.trouble.clone()),
                 tasks: row.tasks.iter().map(TaskMark::shown).collect(),
             });
         }
@@ -309,7 +302,7 @@ impl Status {
             let (group, first) = (range.id.group(), range.slots().first.0);
             let leader = self.router.leader_of(group).and_then(|node| self.directory.address_of(node));
             let term = self.hosting.get(group).map_or(0, |hosted| hosted.leadership().term);
-            // Released clients compare the terms at one position of the table, whichever partition is there.
+            // Clients compare the terms at one position of the table, whichever partition is there.
             (first, leader.unwrap_or_default(), view.generation() << 32 | term)
         };
         PlacementTable {

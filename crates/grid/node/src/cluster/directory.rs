@@ -9,7 +9,6 @@ use keystead_base::types::transaction::{Task, Transaction};
 use keystead_base::types::{
     GroupId, KeyCodec, MapDescriptor, MapId, MapOptions, NodeId, Op, ReplicaId, Request, ValueCodec,
 };
-use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_meta::{BootstrapRecord, MemberRow, MetaView};
 use keystead_net::membership::{Gossip, LivePeers};
 use keystead_net::peer::{AddressBook, PeerIdentity};
@@ -19,7 +18,7 @@ use keystead_transactions::Links;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 /// The name of the meta group's built-in map; no user map can have it.
 pub const META_MAP: &str = "$meta";
@@ -61,8 +60,6 @@ pub struct Directory {
     without_data: AtomicBool,
     /// Whether the local meta group replica has started or failed to start.
     tried_meta: AtomicBool,
-    /// Notified when a task would like to write a format that the active version does not allow yet.
-    pub(crate) version_wanted: Notify,
     /// Set once the router exists.
     pub(crate) links: OnceLock<Arc<dyn Links>>,
     pub(crate) courier: OnceLock<Arc<dyn Courier>>,
@@ -89,7 +86,6 @@ impl Directory {
             stopping: AtomicBool::new(false),
             without_data: AtomicBool::new(false),
             tried_meta: AtomicBool::new(false),
-            version_wanted: Notify::new(),
         })
     }
 
@@ -357,10 +353,7 @@ impl AddressBook for Directory {
             return Vec::new();
         }
         let grid = self.greeting().grid;
-        // A released peer refuses, and then takes the closed connection for a sign that this one has failed.
-        let is_released = |other| view.member(other).is_some() && !view.has_version(other, TABLES_VERSION);
-        let may_relay =
-            |other: &&NodeId| ![me, node].contains(other) && !view.removed.contains_key(other) && !is_released(**other);
+        let may_relay = |other: &&NodeId| ![me, node].contains(other) && !view.removed.contains_key(other);
         let peers = live.iter().filter(|(_, peer)| grid.is_some() && peer.grid == grid);
         let mut relays: Vec<NodeId> = peers.map(|(other, _)| other).filter(may_relay).copied().collect();
         // Each pair of peers prefers another relay.
@@ -376,10 +369,6 @@ impl MapDirectory for Directory {
 
     fn copy(&self, name: &str) -> Option<Arc<MapCopy>> {
         self.copies.get(name)
-    }
-
-    fn active_version(&self) -> u32 {
-        self.view.borrow().active_version()
     }
 
     fn metadata_version(&self) -> u64 {
@@ -427,15 +416,6 @@ impl MapDirectory for Directory {
 
     fn links(&self) -> Option<Arc<dyn Links>> {
         self.links.get().cloned()
-    }
-
-    fn has_older_member(&self) -> bool {
-        let view = self.view.borrow();
-        view.active_version() < TABLES_VERSION && view.has_member_before(TABLES_VERSION)
-    }
-
-    fn request_newest_version(&self) {
-        self.version_wanted.notify_one();
     }
 
     fn partitions(&self) -> u32 {

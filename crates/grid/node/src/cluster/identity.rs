@@ -6,6 +6,7 @@ use keystead_base::clock::Random;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Incarnation, NodeId, ReplicaId};
 use keystead_meta::BootstrapRecord;
+use keystead_net::peer::PROTOCOL_VERSION;
 use keystead_storage::disk::{Disk, OpenMode, is_full};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -14,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const FILE: &str = "node";
-/// Version 2 has the content of version 1. It keeps release 0.1.0 out of a directory whose checkpoints it cannot read.
-const VERSION: u8 = 2;
+/// The format version of the whole directory. A start reads this file first and rewrites it before any other, so a
+/// release refuses a directory that a later one has opened. All versions of this file have the same content.
+const VERSION: u8 = PROTOCOL_VERSION as u8;
 /// A file without meaning, which holds the space that a start needs on a full disk.
 const RESERVE_FILE: &str = "reserve";
 const RESERVE_BYTES: usize = 256 << 10;
@@ -112,16 +114,26 @@ impl IdentityFile {
         self.disk.read(&self.path).is_ok()
     }
 
+    /// The stored identity and the directory's format version; `None` if no peer has started here. Blocks.
+    ///
+    /// # Errors
+    /// `CorruptLog` or `UnknownFormat` for a damaged or foreign file; `DiskFailed`.
+    pub(crate) fn load(&self) -> Result<Option<(Identity, u32)>> {
+        let bytes = match self.disk.read(&self.path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(disk_error(&error, &self.path)),
+        };
+        let identity = decode(&bytes).map_err(|error| error.at(self.path.display().to_string()))?;
+        Ok(Some((identity, bytes[0].into())))
+    }
+
     /// Loads the identity, or creates one, and increments its incarnation. The result is durable on return. Blocks.
     ///
     /// # Errors
     /// `CorruptLog` or `UnknownFormat` for a damaged or foreign file; `DiskFailed`.
     pub fn begin_incarnation(&self, random: &dyn Random) -> Result<Identity> {
-        let mut identity = match self.disk.read(&self.path) {
-            Ok(bytes) => decode(&bytes).map_err(|error| error.at(self.path.display().to_string()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => fresh(random),
-            Err(error) => return Err(disk_error(&error, &self.path)),
-        };
+        let mut identity = self.load()?.map_or_else(|| fresh(random), |(identity, _)| identity);
         identity.history.seed(identity.incarnation);
         identity.incarnation.0 += 1;
         self.save(&identity)?;
@@ -197,7 +209,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Identity> {
             serde_json::from_slice(json).map_err(|_| damaged())
         }
         [version, ..] if !(1..=VERSION).contains(version) => {
-            Err(Error::new(Code::UnknownFormat, format!("the identity file has format version {version}")))
+            let what = format!("the data directory has format version {version}; this release reads up to {VERSION}");
+            Err(Error::new(Code::UnknownFormat, what)
+                .remedy("start the release that has last run in it, or a later one"))
         }
         _ => Err(damaged()),
     }
@@ -243,18 +257,24 @@ mod tests {
         let json =
             r#"{"node":7,"incarnation":2,"record":null,"founded":false,"meta_replica":null,"log_created":false}"#;
         assert_eq!(std::str::from_utf8(&bytes[5..]).expect("text"), json);
-        assert_eq!(bytes[..5], *b"\x02\x94\x91\xea\x56");
+        assert_eq!(bytes[..5], *b"\x04\x94\x91\xea\x56");
     }
 
     #[test]
-    fn a_file_of_version_1_opens_and_is_rewritten_as_version_2() {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn a_file_of_an_earlier_version_opens_and_is_rewritten() {
         let json =
             br#"{"node":7,"incarnation":2,"record":null,"founded":false,"meta_replica":null,"log_created":false}"#;
-        std::fs::write(dir.path().join(FILE), [b"\x01\x94\x91\xea\x56".as_slice(), json].concat()).expect("writes");
-        let identity =
-            IdentityFile::new(Arc::new(StdDisk), dir.path()).begin_incarnation(&SystemRandom).expect("opens");
-        assert_eq!((identity.node, identity.incarnation), (NodeId(7), Incarnation(3)));
-        assert_eq!(std::fs::read(dir.path().join(FILE)).expect("reads")[0], 2);
+        for version in [1, 2] {
+            let dir = tempfile::tempdir().expect("a directory");
+            std::fs::write(
+                dir.path().join(FILE),
+                [[version].as_slice(), b"\x94\x91\xea\x56".as_slice(), json].concat(),
+            )
+            .expect("writes");
+            let file = IdentityFile::new(Arc::new(StdDisk), dir.path());
+            let identity = file.begin_incarnation(&SystemRandom).expect("opens");
+            assert_eq!((identity.node, identity.incarnation), (NodeId(7), Incarnation(3)));
+            assert_eq!(file.load(), Ok(Some((identity, 4))));
+        }
     }
 }

@@ -20,13 +20,11 @@ pub mod kind {
     pub const RECORD: u8 = 34;
     /// A node's request to become a member.
     pub const JOIN: u8 = 35;
-    /// The same for a node without data. Releases that would let it vote do not know this kind.
-    pub const JOIN_WITHOUT_DATA: u8 = 77;
     /// Requests the status of a node and its replicas.
     pub const STATUS: u8 = 36;
     /// Requests a peer's health report for `doctor`.
     pub const DOCTOR: u8 = 56;
-    /// Requests a peer's counters for the console. A peer of release 0.1.0 answers `ProtocolMismatch`.
+    /// Requests a peer's counters for the console.
     pub const STATS: u8 = 57;
     /// Requests the state of a peer's workers, with the output of the named app.
     pub const WORKERS: u8 = 58;
@@ -70,19 +68,9 @@ pub struct Forward {
     pub request: Request,
     /// Number of peers that it has passed through, including the sender.
     pub hops: u32,
-}
-
-/// The format version from which a peer is sent [`TracedForward::traceparent`].
-pub(crate) const TRACE_VERSION: u32 = 2;
-
-/// A [`Forward`] that may belong to a trace. Without one, both have the same bytes.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct TracedForward {
-    pub(crate) request: Request,
-    pub(crate) hops: u32,
     /// The sender's span, in the W3C form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) traceparent: Option<String>,
+    pub traceparent: Option<String>,
 }
 
 /// A node's bootstrap settings and state.
@@ -100,7 +88,7 @@ pub struct Hello {
     pub weight: u32,
     /// The bootstrap record of its grid, if all bootstrap peers have acknowledged one.
     pub grid: Option<BootstrapRecord>,
-    /// Its part in a bootstrap. Absent once it has a grid, and from peers of release 0.1.0.
+    /// Its part in a bootstrap. Absent once it has a grid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapState>,
 }
@@ -128,6 +116,8 @@ pub struct Join {
     pub incarnation: u64,
     /// For an existing member: its meta group replica that lost its log and must be replaced.
     pub lost: Option<ReplicaId>,
+    /// False for a peer that only serves clients, and never votes.
+    pub holds_data: bool,
 }
 
 /// The response to a join request.
@@ -154,8 +144,7 @@ pub struct GroupReport {
     pub applied: u64,
     /// Number of rows in its state.
     pub rows: u64,
-    /// Total size of their keys and values, in bytes. Older peers omit it.
-    #[serde(default)]
+    /// Total size of their keys and values, in bytes.
     pub bytes: u64,
     /// Whether it is parked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -276,7 +265,7 @@ mod tests {
             stamp: None,
             deadline_ms: 5,
         };
-        let forward = Forward { request: request.clone(), hops: 1 };
+        let forward = Forward { request: request.clone(), hops: 1, traceparent: None };
         let bytes = encode(&forward).expect("encodes");
         let expected: &[u8] =
             b"\x01\x82\xa7request\x86\xa8affinity\xc0\xa2op\x81\xa3Get\x82\xa3map\xa1m\xa3key\xc4\x01k\
@@ -285,13 +274,9 @@ mod tests {
         assert_eq!(decode::<Forward>(&bytes).expect("decodes").request, request);
         assert_eq!(decode::<Forward>(b"\x02").expect_err("foreign").code, Code::ProtocolMismatch);
 
-        let untraced: TracedForward = decode(expected).expect("decodes");
-        assert_eq!(encode(&untraced).expect("encodes"), expected);
-        let traced = encode(&TracedForward { traceparent: Some("00-t".into()), ..untraced }).expect("encodes");
+        let traced = encode(&Forward { traceparent: Some("00-t".into()), ..forward }).expect("encodes");
         assert_eq!(traced, [b"\x01\x83", &expected[2..], b"\xabtraceparent\xa400-t"].concat());
-        assert_eq!(decode::<TracedForward>(&traced).expect("decodes").traceparent.as_deref(), Some("00-t"));
-        // A peer that was downgraded a moment ago may still get one.
-        assert_eq!(decode::<Forward>(&traced).expect("decodes").request, request);
+        assert_eq!(decode::<Forward>(&traced).expect("decodes").traceparent.as_deref(), Some("00-t"));
     }
 
     #[test]
@@ -329,7 +314,7 @@ mod tests {
             grid: None,
             bootstrap: None,
         };
-        let join = Join { hello, incarnation: 3, lost: Some(4) };
+        let join = Join { hello, incarnation: 3, lost: Some(4), holds_data: true };
         assert_eq!(hex(&encode(&join).expect("encodes")), GOLDEN_JOIN);
         assert_eq!(decode::<Join>(&encode(&join).expect("encodes")).expect("decodes"), join);
         let group = GroupReport {
@@ -371,8 +356,8 @@ mod tests {
         assert_eq!(&encode(&vec![true, false]).expect("encodes")[..], b"\x01\x92\xc3\xc2");
     }
 
-    const GOLDEN_JOIN: &str = "0183a568656c6c6f86a46e6f646501a46e616d65a16ea761646472657373a3613a31a47a6f6e65c0a677656967687402\
-        a467726964c0ab696e6361726e6174696f6e03a46c6f737404";
+    const GOLDEN_JOIN: &str = "0184a568656c6c6f86a46e6f646501a46e616d65a16ea761646472657373a3613a31a47a6f6e65c0a677656967687402\
+        a467726964c0ab696e6361726e6174696f6e03a46c6f737404aa686f6c64735f64617461c3";
     const GOLDEN_STATUS: &str = "0182a667726f7570739187a567726f757001a77265706c69636102a66c656164657203a47465726d04\
         a76170706c69656405a4726f777306a5627974657307a474696d6507";
     const GOLDEN_WELCOME: &str = "0182a67265636f726486a467726964d92030303030303030303030303030303030303030303030303030303030\

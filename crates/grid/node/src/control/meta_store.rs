@@ -182,7 +182,7 @@ fn read_view(state: &keystead_partition::ReplicaState) -> Result<MetaView> {
     // deletion leaves no row.
     let newest = state.get(&rows::partition_row(PartitionRow::Revision))?.and_then(|row| rows::decode_number(&row));
     let prefix = rows::map_prefix(slot_of(&AFFINITY), MapId(0), b"");
-    let mut view = MetaView { version: newest.unwrap_or(0), ..MetaView::default() };
+    let mut view = MetaView::at_revision(newest.unwrap_or(0));
     for (row, value) in state.scan(&prefix, None, usize::MAX)? {
         let stored = StoredValue::decode(&value)?;
         let key = rows::map_key(&row).ok_or_else(|| Error::new(Code::CorruptRow, "a meta row has no key"))?;

@@ -69,10 +69,7 @@ impl Metadata for UserMetadata {
         let told = others.map(|node| async move {
             let (kind, payload) = (kind::EXPECT_USERS, bytes::Bytes::new());
             let call = self.status.transport.call(*node, Lane::Request, GroupId::META, kind, payload, ANNOUNCE_TIMEOUT);
-            // Release 0.1.1 has users, but does not know this message.
-            let Some(error) = call.await.err().filter(|error| !error.what.starts_with("unknown message kind")) else {
-                return Ok(());
-            };
+            let Err(error) = call.await else { return Ok(()) };
             let (name, cause) = (directory.name_of(*node), error.brief());
             let what = format!("every member must learn of the first user, but {name} has not: {cause}");
             let remedy = "repair or remove it, and try again; the members that were told refuse requests for 30 s";

@@ -73,6 +73,7 @@ pub(super) fn assemble(mut parts: NodeParts) -> BoxFuture<'static, Result<Assemb
     Box::pin(async move {
         let data = parts.settings.data.clone();
         let lock = prepare_dir(&parts.ports, &data).await?;
+        super::version_check::check(&parts.ports, &parts.settings).await?;
         if parts.no_data {
             super::no_data::prepare(&parts.ports, &mut parts.settings).await?;
         }
@@ -144,7 +145,7 @@ impl Core {
         let (directory, transport) = (hosting.parts.directory.clone(), hosting.parts.transport.clone());
         let router = Arc::new(Router::new(hosting.clone(), directory.clone()));
         let meta_store = Arc::new(MetaStore::new(directory.clone(), router.clone(), hosting.clone()));
-        let links = Arc::new(RouterLinks::new(&router, &meta_store));
+        let links = Arc::new(RouterLinks::new(&router));
         directory.links.get_or_init(|| links.clone());
         directory.courier.get_or_init(|| links.clone());
         Core { parts, identity_file, address, directory, transport, hosting, router, meta_store, links }

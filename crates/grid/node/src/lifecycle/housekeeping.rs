@@ -11,7 +11,6 @@ use crate::replicas::hosting::{Hosted, Hosting};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Code;
 use keystead_base::types::{GroupId, NodeId};
-use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_storage::log::LogHealth;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -238,10 +237,7 @@ impl Housekeeper {
 
     /// Transfers leadership to a faster peer. Returns whether there is one.
     async fn transfer_to_faster(&self, hosted: &Hosted, slowness: &mut Slowness, fit: &mut Reports) -> bool {
-        let mut others = Leading::of(&self.directory, hosted).alternatives();
-        // A released peer would hand the leadership back.
-        others.retain(|(_, node)| self.directory.view().has_version(*node, TABLES_VERSION));
-        for (replica, node) in others {
+        for (replica, node) in Leading::of(&self.directory, hosted).alternatives() {
             if self.report_if_fit(node, fit).await.is_some_and(|report| slowness.is_faster(node, report)) {
                 return hosted.group.transfer_leadership(replica).await.is_ok();
             }

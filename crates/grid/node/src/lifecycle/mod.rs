@@ -12,3 +12,4 @@ pub(crate) mod peer_calls;
 pub(crate) mod settings;
 pub(crate) mod starting;
 pub(crate) mod supervisor;
+mod version_check;

@@ -118,7 +118,8 @@ impl Node {
     /// added to them. Bootstrap or joining continues in the background: see `wait_ready`.
     ///
     /// # Errors
-    /// `DataDirBusy`, unrepairable corruption, or a failure to listen on the address.
+    /// `DataDirBusy`, `ProtocolMismatch` among peers of another version, unrepairable corruption, or a failure to
+    /// listen on the address.
     pub async fn start(
         settings: NodeSettings,
         ports: Ports,
@@ -155,7 +156,7 @@ impl Node {
         self.keep(clock::spawn(async move { throttle.work().await }));
         if parts.memory.limit().is_some() {
             let keeper = MemoryKeeper::new(parts.memory.clone());
-            self.keep(clock::spawn(keeper.disk_keeper(self.directory.clone()).work()));
+            self.keep(clock::spawn(keeper.disk_keeper().work()));
             self.keep(clock::spawn(keeper.work()));
         }
         if keystead_util::PROCESS_MEMORY.has_limit() {

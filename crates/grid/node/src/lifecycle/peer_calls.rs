@@ -4,7 +4,7 @@ use crate::admin::doctor::Doctor;
 use crate::admin::status::Status;
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::wire;
-use crate::cluster::wire::{Forward, Join, TracedForward, Welcome, kind};
+use crate::cluster::wire::{Forward, Join, Welcome, kind};
 use crate::control::meta_store::MetaStore;
 use crate::control::recovery::Recover;
 use crate::leadership::parking::Parking;
@@ -18,7 +18,6 @@ use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, Incarnation};
-use keystead_meta::pipelines::{TABLES_VERSION, activate};
 use keystead_meta::{self as meta, BootstrapRecord, MemberRow};
 use keystead_net::peer::{IncomingFrame, PeerHandler, PeerIdentity, RELAY};
 use keystead_raft::{answer_questions, network};
@@ -80,9 +79,7 @@ impl PeerHandler for PeerCalls {
 
 impl PeerCalls {
     async fn answer(&self, from: &PeerIdentity, frame: IncomingFrame) -> Result<Bytes> {
-        if from.grid.is_none()
-            && ![kind::HELLO, kind::RECORD, kind::JOIN, kind::JOIN_WITHOUT_DATA].contains(&frame.kind)
-        {
+        if from.grid.is_none() && ![kind::HELLO, kind::RECORD, kind::JOIN].contains(&frame.kind) {
             return Err(Error::new(Code::ForeignGrid, "a peer without a grid may only bootstrap or join one"));
         }
         if frame.kind <= network::kind::LAST {
@@ -134,13 +131,11 @@ impl PeerCalls {
                 self.bootstrap.acknowledge(BootstrapRecord::decode(&frame.payload)?).await?;
                 Ok(Bytes::new())
             }
-            kind::JOIN | kind::JOIN_WITHOUT_DATA => {
-                wire::encode(&self.admit(wire::decode(&frame.payload)?, frame.kind == kind::JOIN).await?)
-            }
+            kind::JOIN => wire::encode(&self.admit(wire::decode(&frame.payload)?).await?),
             kind::FORWARD | kind::FORWARD_READ => {
-                let TracedForward { request, hops, traceparent } = wire::decode(&frame.payload)?;
-                let span = keystead_telemetry::spans::forwarded("forwarded", traceparent.as_deref());
-                let executed = self.router.execute_forwarded(frame.group, Forward { request, hops });
+                let forward: Forward = wire::decode(&frame.payload)?;
+                let span = keystead_telemetry::spans::forwarded("forwarded", forward.traceparent.as_deref());
+                let executed = self.router.execute_forwarded(frame.group, forward);
                 wire::encode(&spans::finish(&span, executed.instrument(span.clone()).await)?)
             }
             kind::WATCH => wire::encode(&self.watching.pulls().pull(wire::decode(&frame.payload)?).await?),
@@ -196,13 +191,9 @@ impl PeerCalls {
     }
 
     /// Admits a node: writes its member row and waits for the id of its meta group replica.
-    async fn admit(&self, join: Join, holds_data: bool) -> Result<Welcome> {
+    async fn admit(&self, join: Join) -> Result<Welcome> {
         let directory = self.meta_store.directory();
         let record = directory.record().ok_or_else(|| Error::new(Code::NotReady, "this peer has no grid yet"))?;
-        if !holds_data {
-            // This version keeps out the releases that would make it a voter.
-            self.meta_store.change(|view| Ok(((), activate(view, TABLES_VERSION)?))).await?;
-        }
         let hello = join.hello;
         let node = hello.node;
         let row = MemberRow {
@@ -215,7 +206,7 @@ impl PeerCalls {
             since: self.router.time().ms(),
             intent: Default::default(),
             tasks: Vec::new(),
-            extra: if holds_data { Default::default() } else { meta::no_data::mark() },
+            extra: if join.holds_data { Default::default() } else { meta::no_data::mark() },
         };
         self.access.before_announcement(self.meta_store.change(|view| Ok(((), meta::joined(view, &row)?)))).await?;
         if let Some(lost) = join.lost {

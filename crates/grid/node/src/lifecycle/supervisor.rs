@@ -9,7 +9,6 @@ use crate::control::repartition::Repartitioner;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, ReplicaId};
-use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_meta::{self as meta, MemberRow};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,15 +47,8 @@ impl Node {
             let why = housekeeper.work().await;
             housekeeping.fail(Error::new(Code::DiskFailed, why));
         }));
-        let (ticking, directory, mut known) = (self.hosting.clone(), self.directory.clone(), (0, false));
-        let is_upgraded = move || {
-            let view = directory.view();
-            if view.version != known.0 {
-                known = (view.version, view.members.keys().all(|node| view.has_version(*node, TABLES_VERSION)));
-            }
-            known.1
-        };
-        self.keep(clock::spawn(async move { ticking.run_ticks(is_upgraded).await }));
+        let ticking = self.hosting.clone();
+        self.keep(clock::spawn(async move { ticking.run_ticks().await }));
         let elections = self.elections.clone();
         self.keep(clock::spawn(async move { elections.work().await }));
         let doctor = self.doctor.clone();
@@ -80,10 +72,6 @@ impl Node {
         self.keep(clock::spawn(async move { catching_up.work().await }));
         let pipelines = self.pipelines.clone();
         self.keep(clock::spawn(async move { pipelines.work().await }));
-        let hosting = self.hosting.clone();
-        self.keep(clock::spawn(async move { crate::tasks::pipelines::enforce_version(&hosting).await }));
-        let metadata = self.meta_store.clone();
-        self.keep(clock::spawn(async move { crate::tasks::pipelines::raise_version_on_request(&metadata).await }));
         let repartitioner = Arc::new(Repartitioner {
             meta_store: self.meta_store.clone(),
             movement: self.movement.clone(),
@@ -203,13 +191,7 @@ impl Node {
             since: self.router.time().ms(),
             intent: Default::default(),
             tasks: self.settings.tasks.clone(),
-            extra: self
-                .pipelines
-                .capabilities(incarnation.0)
-                .to_extra()
-                .into_iter()
-                .chain(self.access.member_fields())
-                .collect(),
+            extra: self.pipelines.capabilities().to_extra().into_iter().chain(self.access.member_fields()).collect(),
         };
         let report = |view: &meta::MetaView| {
             // The row may be the last evidence of a start that this directory does not know.

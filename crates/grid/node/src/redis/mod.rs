@@ -17,8 +17,7 @@ use dispatch::{LaneTable, lock};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
-use keystead_base::types::{MapSpec, redis, transaction};
-use keystead_meta::pipelines::activate;
+use keystead_base::types::{MapSpec, redis};
 use keystead_net::{Listener, Lobby, next_connection};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -104,14 +103,12 @@ impl Server {
         }
     }
 
-    /// The lanes, once the grid has the format version and the maps that Redis commands need. The first command sees to
-    /// both, so a listener that is never used changes nothing.
+    /// The lanes, once the grid has the maps that Redis commands need. The first command creates them, so
+    /// a listener that is never used changes nothing.
     async fn prepared(&self, database: u8) -> Result<Arc<LaneTable>> {
         let is_prepared = || {
             let view = self.node.directory.view();
-            view.active_version() >= redis::FORMAT_VERSION
-                && view.map(redis::MAP).is_some()
-                && (database == 0 || view.map(&redis::map_of(database)).is_some())
+            view.map(redis::MAP).is_some() && (database == 0 || view.map(&redis::map_of(database)).is_some())
         };
         if !is_prepared() {
             let deadline = Instant::now() + DEADLINE;
@@ -121,7 +118,6 @@ impl Server {
                 match Box::pin(self.prepare(database)).await {
                     Ok(()) => break,
                     Err(error) if Instant::now() >= deadline || error.code == Code::ShuttingDown => return Err(error),
-                    // Members that have just started may not have reported their version yet.
                     Err(_) => clock::sleep(backoff.next_delay()).await,
                 }
             }
@@ -136,24 +132,8 @@ impl Server {
         Ok(lanes.get_or_insert_with(|| Arc::new(LaneTable::new(&view, random))).clone())
     }
 
-    /// Whether every leader runs units that span slots. With `enable`, the grid's format version is raised for that.
-    async fn spans_slots(&self, enable: bool) -> bool {
-        let (directory, deadline) = (&self.node.directory, Instant::now() + DEADLINE / 5);
-        while directory.view().active_version() < transaction::FORMAT_VERSION {
-            let is_possible =
-                !directory.view().has_member_before(transaction::FORMAT_VERSION) && Instant::now() < deadline;
-            let Some(links) = directory.links.get().filter(|_| enable && is_possible) else { return false };
-            let _one = self.preparing.lock().await;
-            if links.require_version().await.is_err() {
-                clock::sleep(Duration::from_millis(50)).await;
-            }
-        }
-        true
-    }
-
     async fn prepare(&self, database: u8) -> Result<()> {
         self.node.meta_store.catch_up().await?;
-        self.node.meta_store.change(|view| Ok(((), activate(view, redis::FORMAT_VERSION)?))).await?;
         for name in [0, database].map(redis::map_of) {
             if self.node.directory.view().map(&name).is_none() {
                 let schema = if name == redis::MAP { 0 } else { redis::OWN_SCHEMA };

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, NodeId, PartitionId, Slot, StoredValue, redis, transaction};
+use keystead_base::types::{GroupId, NodeId, PartitionId, Slot, StoredValue, redis};
 use keystead_net::peer::{Lane, LongCall};
 use keystead_partition::rows;
 use keystead_resp::hub::{Found, Hub, Query};
@@ -37,9 +37,7 @@ enum Message {
     /// Answered with [`Description`].
     Describe,
     /// Answered with whether a key was written after the revision.
-    Wait { keys: Vec<Bytes>, revision: u64 },
-    /// The same with options. This and the following belong to format version 3.
-    WaitFor(Wait),
+    Wait(Wait),
     /// Channels and messages for the peer's subscribers.
     Publish(Vec<(Bytes, Bytes)>),
     /// The classes of notifications have changed.
@@ -91,10 +89,7 @@ impl Peers {
         match wire::decode(payload)? {
             Message::Hub(query) => wire::encode(&self.hub.answer_in_slices(&query).await),
             Message::Describe => wire::encode(&self.describe()),
-            Message::Wait { keys, revision } => {
-                wire::encode(&self.wait_here(&Wait { database: 0, keys, revision, must_exist: false }).await?)
-            }
-            Message::WaitFor(wait) => wire::encode(&self.wait_here(&wait).await?),
+            Message::Wait(wait) => wire::encode(&self.wait_here(&wait).await?),
             Message::Publish(messages) => wire::encode(&self.hub.publish_all(&messages).await),
             Message::Settings => wire::encode(&self.load_notifications().await?),
         }
@@ -203,11 +198,7 @@ impl Peers {
         if leader == self.router.directory().me() {
             return self.wait_here(wait).await;
         }
-        let is_known = self.router.directory().view().active_version() >= transaction::FORMAT_VERSION;
-        let payload = wire::encode(&match wait.clone() {
-            Wait { database: 0, keys, revision, .. } if !is_known => Message::Wait { keys, revision },
-            wait => Message::WaitFor(wait),
-        })?;
+        let payload = wire::encode(&Message::Wait(wait.clone()))?;
         let sign = (kind::REDIS, wire::encode(&Message::Hub(Query::Cursor(0)))?);
         let call = LongCall { kind: kind::REDIS, payload, deadline: 2 * POLL, sign, every: POLL / 2 };
         wire::decode(&self.hosting.parts.transport.call_long(leader, Lane::Watch, group, call).await?)

@@ -6,17 +6,13 @@ use super::{Peers, Server, name_is_taken};
 use crate::GridService;
 use bytes::Bytes;
 use keystead_base::error::{Code, Result};
-use keystead_base::types::{Condition, KeyCodec, MapSpec, Op, ReplyBody, Value, ValueCodec, redis, transaction};
+use keystead_base::types::{Condition, KeyCodec, MapSpec, Op, ReplyBody, Value, ValueCodec, redis};
 use keystead_resp::hub::NOTIFICATIONS;
 use std::sync::Arc;
 
 const MAP: &str = "redis-settings";
 
 impl Peers {
-    fn has_format_3(&self) -> bool {
-        self.router.directory().view().active_version() >= transaction::FORMAT_VERSION
-    }
-
     /// A user's map with the same name does not count.
     fn has_map(&self) -> bool {
         self.router.directory().view().map(MAP).is_some_and(|map| map.schema == redis::OWN_SCHEMA)
@@ -40,7 +36,7 @@ impl Peers {
         {
             // An older read must not overwrite a newer one.
             let _one = self.loading.lock().await;
-            let classes = self.setting(NOTIFICATIONS).await?.filter(|_| self.has_format_3());
+            let classes = self.setting(NOTIFICATIONS).await?;
             self.hub.set_notifications(&classes.unwrap_or_default().0);
         }
         self.follow_changes().await
@@ -49,9 +45,9 @@ impl Peers {
 
 impl Server {
     /// Loads the classes of notifications, in case this peer has missed the news. That costs nothing on a grid without
-    /// settings. A restored grid has them before it has their format version.
+    /// settings.
     pub(super) async fn refresh_notifications(&self) {
-        if self.node.redis.has_map() && self.spans_slots(true).await {
+        if self.node.redis.has_map() {
             drop(self.node.redis.load_notifications().await);
         } else {
             self.node.redis.hub.set_notifications(b"");
@@ -78,9 +74,7 @@ impl Server {
         if peers.setting(NOTIFICATIONS).await?.unwrap_or_default().0 != classes {
             self.put_setting(NOTIFICATIONS, classes.to_owned().into(), Condition::Always).await?;
         }
-        if peers.has_format_3() {
-            peers.announce_settings().await;
-        }
+        peers.announce_settings().await;
         peers.load_notifications().await
     }
 }

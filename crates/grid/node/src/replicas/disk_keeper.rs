@@ -2,11 +2,8 @@
 //!
 //! One move and one merge run at a time, so the spare disk space that they need is at most that of two partitions.
 
-use crate::cluster::directory::Directory;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Code;
-use keystead_meta::MetaView;
-use keystead_meta::pipelines::TABLES_VERSION;
 use keystead_partition::{Memory, ReplicaState};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -21,14 +18,7 @@ const MERGE_RETRY: Duration = Duration::from_secs(5);
 
 pub(crate) struct DiskKeeper {
     pub(super) memory: Arc<Memory>,
-    pub(super) directory: Arc<Directory>,
     pub(super) cannot_spill: Arc<AtomicBool>,
-}
-
-/// A member without a report counts as older, because 0.1.0 makes none.
-fn is_upgraded(view: &MetaView) -> bool {
-    let all_report = || view.members.keys().all(|node| view.has_version(*node, TABLES_VERSION));
-    view.grid.is_some() && (view.active_version() >= TABLES_VERSION || all_report())
 }
 
 impl DiskKeeper {
@@ -37,14 +27,8 @@ impl DiskKeeper {
         futures::join!(self.spill(), self.merge());
     }
 
-    /// Earlier releases cannot read a partition on disk, and a peer may return to one until the upgrade is complete.
-    fn is_upgrading(&self) -> bool {
-        !is_upgraded(&self.directory.view()) && !self.memory.replicas().iter().any(|state| state.is_on_disk())
-    }
-
     async fn spill(&self) {
         loop {
-            self.memory.hold_spills(self.is_upgrading());
             let Some(state) = self.memory.next_to_spill() else {
                 clock::sleep(PERIOD).await;
                 continue;

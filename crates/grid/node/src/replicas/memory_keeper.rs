@@ -6,7 +6,6 @@
 //! memory account for that.
 
 use super::disk_keeper::DiskKeeper;
-use crate::cluster::directory::Directory;
 use keystead_base::clock;
 use keystead_base::error::Code;
 use keystead_partition::{Memory, ReplicaState, SweepCursor};
@@ -51,8 +50,8 @@ impl MemoryKeeper {
     }
 
     /// The task that must run beside this one if replicas may move to disk.
-    pub(crate) fn disk_keeper(&self, directory: Arc<Directory>) -> DiskKeeper {
-        DiskKeeper { memory: self.memory.clone(), directory, cannot_spill: self.cannot_spill.clone() }
+    pub(crate) fn disk_keeper(&self) -> DiskKeeper {
+        DiskKeeper { memory: self.memory.clone(), cannot_spill: self.cannot_spill.clone() }
     }
 
     /// Runs until the future is dropped.

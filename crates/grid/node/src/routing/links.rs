@@ -1,16 +1,14 @@
 //! Carries the steps of transactions, splits and merges to the leaders of other partitions.
 
 use super::router::{Router, removal_as_shutdown};
-use crate::control::meta_store::MetaStore;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::planted::repeated_step;
-use keystead_base::types::transaction::{FORMAT_VERSION, Step};
+use keystead_base::types::transaction::Step;
 use keystead_base::types::{Op, PartitionId, Reply, ReplyBody, Request, Slot, SlotRange};
 use keystead_meta::MetaView;
-use keystead_meta::pipelines::activate;
 use keystead_partition::repartition::Courier;
 use keystead_transactions::{Links, Stats, stored};
 use std::sync::{Arc, Weak};
@@ -20,18 +18,17 @@ use tokio::sync::watch;
 /// The delay of a copy that the simulator asks for.
 const REPEATED_AFTER: Duration = Duration::from_millis(300);
 
-/// The router owns the executors that use this, so the references are weak.
+/// The router owns the executors that use this, so the reference is weak.
 pub(crate) struct RouterLinks {
     router: Weak<Router>,
-    metadata: Weak<MetaStore>,
     view: watch::Receiver<Arc<MetaView>>,
     stats: Stats,
 }
 
 impl RouterLinks {
-    pub(crate) fn new(router: &Arc<Router>, metadata: &Arc<MetaStore>) -> Self {
+    pub(crate) fn new(router: &Arc<Router>) -> Self {
         let (view, stats) = (router.directory().watch_view(), Stats::default());
-        RouterLinks { router: Arc::downgrade(router), metadata: Arc::downgrade(metadata), view, stats }
+        RouterLinks { router: Arc::downgrade(router), view, stats }
     }
 }
 
@@ -108,25 +105,6 @@ impl Links for RouterLinks {
     fn local_copy(&self, row: &[u8]) -> Option<Bytes> {
         let partition = self.view.borrow().partition_of(stored::slot_of(row))?;
         self.router.upgrade()?.member_here(partition.group())?.state.get(row).ok()?
-    }
-
-    fn require_version(&self) -> BoxFuture<'static, Result<()>> {
-        if self.view.borrow().active_version() >= FORMAT_VERSION {
-            return Box::pin(std::future::ready(Ok(())));
-        }
-        let metadata = self.metadata.upgrade();
-        Box::pin(async move {
-            let metadata = metadata.ok_or_else(stopping)?;
-            metadata.refresh().await;
-            let Err(error) = metadata.change(|view| Ok(((), activate(view, FORMAT_VERSION)?))).await else {
-                return Ok(());
-            };
-            match metadata.directory().view().has_member_before(FORMAT_VERSION) {
-                true => Err(error),
-                // A member that has just started has not reported its version yet.
-                false => Err(Error::new(Code::NotReady, error.what).remedy(error.remedy)),
-            }
-        })
     }
 
     fn stats(&self) -> &Stats {

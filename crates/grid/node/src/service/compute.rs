@@ -33,7 +33,7 @@ pub(crate) struct StepCall {
     pub(crate) partitions: Vec<PartitionId>,
     pub(crate) id: u64,
     pub(crate) deadline_ms: u32,
-    /// For each partition, the slots to read. It belongs to format version 3.
+    /// For each partition, the slots to read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) slots: Vec<SlotRange>,
 }

@@ -6,11 +6,9 @@ use crate::control::meta_store::MetaStore;
 use crate::replicas::hosting::Hosting;
 use crate::routing::router::Router;
 use bytes::Bytes;
-use keystead_base::clock;
 use keystead_base::error::Result;
 use keystead_base::types::{GroupId, Incarnation, NodeId, PartitionId};
 use keystead_meta::MetaView;
-use keystead_meta::pipelines::{PIPELINES_VERSION, activate};
 use keystead_net::peer::Lane;
 use keystead_partition::MapDirectory;
 use keystead_partition::executor::RunPort;
@@ -35,35 +33,6 @@ pub(crate) fn runtime(
     let ports = &hosting.parts.ports;
     let ports = (ports.clock.clone(), ports.random.clone(), ports.threads.clone());
     Runtime::new(Arc::new(Peer { directory: metadata.directory().clone(), hosting, router, metadata }), code, ports)
-}
-
-/// Rejects peers that are older than the grid's active version. Runs until the future is dropped.
-pub(crate) async fn enforce_version(hosting: &Hosting) {
-    let mut view = hosting.parts.directory.watch_view();
-    loop {
-        hosting.parts.transport.require_protocol(view.borrow_and_update().active_version());
-        if view.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Raises the grid's active version when a task asks for it. Runs until it is dropped.
-pub(crate) async fn raise_version_on_request(metadata: &MetaStore) {
-    /// Tasks keep asking while a member runs an older release.
-    const RETRY: Duration = Duration::from_secs(1);
-    loop {
-        metadata.directory().version_wanted.notified().await;
-        let raise = |view: &MetaView| activate(view, PIPELINES_VERSION).map(|changes| (!changes.is_empty(), changes));
-        match metadata.change(raise).await {
-            Ok(true) => {
-                tracing::info!("the grid's format version is raised to {PIPELINES_VERSION}; older peers cannot join")
-            }
-            Ok(false) => {}
-            Err(error) => tracing::debug!(%error, "the grid's format version stays as it is"),
-        }
-        clock::sleep(RETRY).await;
-    }
 }
 
 #[async_trait::async_trait]

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{GroupId, MapDescriptor, Origin, PartitionId, Position, ReplyBody, WatchToken};
+use keystead_base::types::{GroupId, MapDescriptor, Origin, PartitionId, Position, WatchToken};
 use keystead_net::peer::Lane;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -99,13 +99,12 @@ impl Watching {
         let (answers, origin) = futures::future::join(asked.buffered(AT_ONCE).collect::<Vec<_>>(), origin).await;
         for (partition, revision, answer) in answers {
             match answer {
-                Ok(ReplyBody::Revision(newest)) if newest < revision => {
+                Ok(newest) if newest < revision => {
                     return Err(claims.refuted(format!(
                         "the token is at revision {revision} of partition {partition}, which has only reached {newest}: \
                          the grid was restored, or the token is of another grid"
                     )));
                 }
-                // A leader of release 0.1.0 names no revision.
                 Ok(_) => {}
                 Err(_) => claims.revisions.push((partition, revision)),
             }
@@ -121,15 +120,13 @@ impl Watching {
         Ok(())
     }
 
-    /// A partition's newest revision, as the reply to a barrier.
-    async fn newest(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
+    /// A partition's newest revision.
+    async fn newest(&self, partition: PartitionId, expires: Instant) -> Result<u64> {
         let view = self.directory.view();
         if !view.is_retired(partition.group()) {
-            return self.barrier(partition, expires).await;
+            return self.newest_revision(partition, expires).await;
         }
-        Ok(ReplyBody::Revision(
-            view.retired_by(partition).and_then(|it| it.last_revision(partition)).unwrap_or(u64::MAX),
-        ))
+        Ok(view.retired_by(partition).and_then(|it| it.last_revision(partition)).unwrap_or(u64::MAX))
     }
 
     /// Asks the peer that issued a token. Fails if that cannot be done now.

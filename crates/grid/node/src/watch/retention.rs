@@ -1,7 +1,7 @@
 //! Tells every replica of a watched partition to keep its full history.
 //!
 //! A watch reads one replica but may have to resume on any other. A pull marks a replica as watched, so the others
-//! are sent an empty pull at intervals. Peers of every release answer it.
+//! are sent an empty pull at intervals.
 
 use super::Watching;
 use super::pulls::Pull;

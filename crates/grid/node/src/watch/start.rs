@@ -27,11 +27,11 @@ impl Watching {
     ) -> Result<BTreeMap<PartitionId, Position>> {
         let expires = Instant::now() + self.config.begin_within;
         let asked = futures::stream::iter(positions).map(|(partition, position)| async move {
-            let position = match (self.barrier(partition, expires).await?, position) {
-                (ReplyBody::Revision(revision), Position::Now) => Position::Live { revision },
-                (ReplyBody::Revision(revision), Position::Begin) => Position::Scan { revision, after: Bytes::new() },
-                // A leader of an earlier release returns no revision: the replica being read determines the start.
-                (_, position) => position,
+            let revision = self.newest_revision(partition, expires).await?;
+            let position = match position {
+                Position::Now => Position::Live { revision },
+                Position::Begin => Position::Scan { revision, after: Bytes::new() },
+                position => position,
             };
             Ok((partition, position))
         });
@@ -39,9 +39,13 @@ impl Watching {
         all.unwrap_or_else(|| Err(Error::new(Code::ShuttingDown, "this peer is shutting down")))
     }
 
-    pub(super) async fn barrier(&self, partition: PartitionId, expires: Instant) -> Result<ReplyBody> {
+    /// The revision of a partition's leader.
+    pub(super) async fn newest_revision(&self, partition: PartitionId, expires: Instant) -> Result<u64> {
         let first = self.directory.view().range_of(partition).map_or(Slot(0), |range| range.slots().first);
         let request = Request::barrier(first, expires.saturating_duration_since(Instant::now()));
-        Ok(self.router.execute_in(partition.group(), request, None, 0, expires).await?.body)
+        match self.router.execute_in(partition.group(), request, None, 0, expires).await?.body {
+            ReplyBody::Revision(revision) => Ok(revision),
+            _ => Err(Error::internal("a barrier has a reply of another kind")),
+        }
     }
 }

@@ -77,10 +77,6 @@ impl<'a> TaskContext<'a> {
         self.call
     }
 
-    pub(super) fn view(&self) -> &'a dyn SlotView {
-        self.view
-    }
-
     /// The slots that the call may touch, first and last.
     pub(super) fn slots(&self) -> (Slot, Slot) {
         self.call.slots()

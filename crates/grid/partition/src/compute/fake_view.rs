@@ -3,24 +3,27 @@
 use crate::{EntryPosition, Page, SlotView, TaskCall, TaskOutcome};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{Slot, StoredValue, TaskPayload, Value, ValueCodec, affinity_of, slot_of};
+use keystead_base::types::{
+    KeyCodec, MapDescriptor, MapId, MapOptions, MapSpec, Slot, StoredValue, TaskPayload, Value, ValueCodec,
+    affinity_of, slot_of,
+};
 use std::collections::BTreeMap;
 use std::sync::RwLock;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 type Entries = BTreeMap<(Slot, Bytes), StoredValue>;
 
 pub(super) struct FakeView {
     maps: RwLock<BTreeMap<String, Entries>>,
-    pub(super) version: AtomicU32,
-    pub(super) version_requested: AtomicBool,
+    /// Whether the maps have a time to live.
+    pub(super) has_ttl: AtomicBool,
 }
 
 impl FakeView {
     pub(super) fn with_maps(maps: &[&str]) -> Self {
         let maps = maps.iter().map(|map| ((*map).to_owned(), Entries::new())).collect();
-        FakeView { maps: RwLock::new(maps), version: AtomicU32::new(1), version_requested: AtomicBool::new(false) }
+        FakeView { maps: RwLock::new(maps), has_ttl: AtomicBool::new(false) }
     }
 
     pub(super) fn put(&self, map: &str, key: &str, value: Value) {
@@ -50,12 +53,10 @@ impl FakeView {
 }
 
 impl SlotView for FakeView {
-    fn active_version(&self) -> u32 {
-        self.version.load(Relaxed)
-    }
-
-    fn request_newest_version(&self) {
-        self.version_requested.store(true, Relaxed);
+    fn descriptor(&self, map: &str) -> Option<MapDescriptor> {
+        let options = MapOptions { ttl_ms: 1_000, ..MapOptions::default() };
+        let spec = MapSpec::new(map, KeyCodec::Utf8, ValueCodec::Msgpack).options(options);
+        self.has_ttl.load(Relaxed).then(|| spec.descriptor(MapId(1)))
     }
 
     fn get(&self, slot: Slot, map: &str, key: &[u8]) -> Result<Option<StoredValue>> {

@@ -32,14 +32,6 @@ pub trait MapDirectory: Send + Sync + 'static {
     /// How many partitions share a map's limits.
     fn partitions(&self) -> u32;
 
-    /// See [`SlotView::active_version`].
-    fn active_version(&self) -> u32 {
-        1
-    }
-
-    /// See [`SlotView::request_newest_version`].
-    fn request_newest_version(&self) {}
-
     /// Changes with the metadata.
     fn metadata_version(&self) -> u64 {
         0
@@ -54,12 +46,6 @@ pub trait MapDirectory: Send + Sync + 'static {
     #[doc(hidden)]
     fn slots_of(&self, _group: GroupId) -> Option<RangeInclusive<u16>> {
         Some(0..=SLOTS - 1)
-    }
-
-    /// Whether a member runs a release without transactions.
-    #[doc(hidden)]
-    fn has_older_member(&self) -> bool {
-        false
     }
 
     /// The way to the other partitions of a transaction.
@@ -329,14 +315,6 @@ impl SlotView for View {
 
     fn descriptor(&self, map: &str) -> Option<MapDescriptor> {
         self.maps.map(map)
-    }
-
-    fn active_version(&self) -> u32 {
-        self.maps.active_version()
-    }
-
-    fn request_newest_version(&self) {
-        self.maps.request_newest_version();
     }
 
     fn get(&self, slot: Slot, map: &str, key: &[u8]) -> Result<Option<StoredValue>> {

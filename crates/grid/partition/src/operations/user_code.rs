@@ -21,14 +21,6 @@ pub trait SlotView: Send + Sync + 'static {
         None
     }
 
-    /// The grid's active format version: no peer that is older can be a member.
-    fn active_version(&self) -> u32 {
-        1
-    }
-
-    /// Asks for the active version to be raised to this release's, if every member supports it. Does not wait.
-    fn request_newest_version(&self) {}
-
     /// Whether a task may use this slot because it has named one of its keys.
     #[doc(hidden)]
     fn has_further_slot(&self, _slot: Slot) -> bool {

@@ -1,4 +1,4 @@
-//! The messages of a change. They belong to the grid's format version 3.
+//! The messages of a change.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -21,10 +21,6 @@ impl AbandonedWrites {
         self.ranges.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.ranges.is_empty()
-    }
-
     pub(crate) fn contains(&self, number: u64) -> bool {
         self.ranges.range(..=number).next_back().is_some_and(|(_, last)| number <= *last)
     }
@@ -87,7 +83,7 @@ mod tests {
     #[test]
     fn ranges_that_touch_become_one() {
         let mut abandoned = AbandonedWrites::default();
-        assert!(abandoned.is_empty() && abandoned.add((3, 4)) && abandoned.add((8, 8)) && abandoned.add((5, 6)));
+        assert!(abandoned.add((3, 4)) && abandoned.add((8, 8)) && abandoned.add((5, 6)));
         assert!(!abandoned.add((4, 5)), "nothing is new");
         assert!(!abandoned.add((5, 4)), "nothing is in it");
         assert_eq!(abandoned.len(), 2);

@@ -473,11 +473,11 @@ fn clipped(stamp: &SessionStamp, from: u64) -> impl Iterator<Item = NumberRange>
     stamp.given_up.iter().map(move |(first, last)| (*first.max(&from), *last.min(&below)))
 }
 
-/// version (2 or 3) | lowest kept number (8) | recorded end of activity (8) | floor at opening (8) | lowest unanswered
-/// number (8) | in version 3, ranges of abandoned numbers. Little-endian. Version 1 has no lowest unanswered number.
+/// version (3) | lowest kept number (8) | recorded end of activity (8) | floor at opening (8) | lowest unanswered
+/// number (8) | ranges of abandoned numbers. Little-endian. Version 2 lacks the last part, and version 1 the last two.
 fn encode_session(session: &Session) -> Bytes {
     let mut out = BytesMut::with_capacity(33);
-    out.put_u8(if session.given_up.is_empty() { 2 } else { 3 });
+    out.put_u8(3);
     out.put_u64_le(session.lowest);
     out.put_u64_le(session.active_until.0);
     out.put_u64_le(session.opened_at_floor.0);

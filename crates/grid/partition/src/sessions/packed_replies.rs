@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use keystead_base::error::{Code, Error, Result};
 
 const VERSION: u8 = 2;
-/// The version of earlier builds, in which the replies directly follow the version byte.
+/// The version in which the replies directly follow the version byte.
 const WITHOUT_LOWEST: u8 = 1;
 const HEADER: usize = 9;
 
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(&row[..], [&b"\x02\x06\0\0\0\0\0\0\0"[..], answers].concat());
 
         let before = [&b"\x01"[..], answers].concat();
-        assert_eq!((check(&before), unanswered_from(&before)), (Ok(()), 0), "rows of earlier builds");
+        assert_eq!((check(&before), unanswered_from(&before)), (Ok(()), 0), "rows of version 1");
         assert!(numbers(&before).eq([7, 3]));
     }
 

@@ -47,12 +47,14 @@ fn a_sessions_row_has_golden_bytes() {
     let mut sessions = Sessions::new(SessionLimits::default());
     let writes = record(&mut sessions, &stamp(1, 3, 2, None, 1), ANSWER, HybridTime::from_ms(1));
     let row = writes.iter().find(|write| write.row == rows::session_row(SessionId(1))).expect("a session's row");
-    let mut expected = vec![2];
+    let mut expected = vec![3];
     expected.extend_from_slice(&2u64.to_le_bytes());
     expected.extend_from_slice(&HybridTime::from_ms(60_001).0.to_le_bytes());
     expected.extend_from_slice(&0u64.to_le_bytes());
     expected.extend_from_slice(&2u64.to_le_bytes());
     assert_eq!(row.value().map(|value| &value[..]), Some(&expected[..]));
+    let second_version = [&[2], &expected[1..]].concat();
+    assert_eq!(encode_session(&decode_session(&second_version).expect("decodes")), expected);
 }
 
 #[test]

@@ -96,7 +96,6 @@ pub struct Memory {
     /// The part of `used` that the store's caches took when they were last measured.
     cached: AtomicU64,
     pub(super) files_changed: Notify,
-    spills_are_held: AtomicBool,
     is_spilling: AtomicBool,
     replicas: Mutex<BTreeMap<ReplicaKey, Weak<ReplicaState>>>,
     /// Permits to write or install a full state.
@@ -128,7 +127,6 @@ impl Memory {
             store: OnceLock::new(),
             cached: AtomicU64::new(0),
             files_changed: Notify::new(),
-            spills_are_held: AtomicBool::new(false),
             is_spilling: AtomicBool::new(false),
             whole: Semaphore::new(MAX_CONCURRENT_FULL_STATES),
             ahead: Arc::new(Semaphore::new(
@@ -163,12 +161,6 @@ impl Memory {
         self.store.get()
     }
 
-    /// Keeps further replicas from moving to disk, or lets them again.
-    #[doc(hidden)]
-    pub fn hold_spills(&self, are_held: bool) {
-        self.spills_are_held.store(are_held, Relaxed);
-    }
-
     /// Records whether a replica is moving to disk.
     #[doc(hidden)]
     pub fn set_spilling(&self, is_spilling: bool) {
@@ -186,7 +178,7 @@ impl Memory {
     }
 
     pub(super) fn may_spill(&self) -> bool {
-        self.store().is_some() && !self.spills_are_held.load(Relaxed)
+        self.store().is_some()
     }
 
     /// Counts what the store's caches hold now.

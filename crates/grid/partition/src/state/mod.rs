@@ -11,6 +11,7 @@ pub(crate) mod feed;
 pub(crate) mod force_recovery;
 pub(crate) mod indexes;
 pub(crate) mod memory;
+mod migrate;
 mod pages;
 pub(crate) mod read;
 pub(crate) mod replica;

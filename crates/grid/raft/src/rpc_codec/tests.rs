@@ -14,7 +14,7 @@ fn vote(term: u64, voted_for: u64, committed: bool) -> Vote {
 }
 
 #[test]
-fn the_answer_to_a_chunk_is_a_vote_for_earlier_releases() {
+fn the_answer_to_a_chunk_is_a_vote_that_may_ask_for_files() {
     let (vote, plain) = (vote(3, 7, true), encode_answer(&vote(3, 7, true)).unwrap());
     let asking = asking_for_files(plain.clone(), 9).unwrap();
     assert_eq!(
@@ -60,6 +60,7 @@ fn the_append_format_is_fixed() {
         le(2),
         le(7),
         vec![1],
+        vec![0, 0],
         vec![1],
         le(1),
         le(4),
@@ -72,9 +73,10 @@ fn the_append_format_is_fixed() {
     assert_eq!(encode_append(9, &request, 2, None).expect("encodes"), golden);
     assert_eq!(encode_append(9, &request, 9, None).expect("encodes"), golden, "no more than there are");
     let promise = Some(Duration::from_millis(300));
-    let mut named = encode_append(9, &request, 2, promise).expect("encodes");
-    assert_eq!(named, [&[4, 0x2C, 1], &golden[..]].concat());
-    assert_eq!((take_promise(&mut named), take_promise(&mut named), named), (promise, None, golden.clone().into()));
+    let named = encode_append(9, &request, 2, promise).expect("encodes");
+    assert_eq!(named, [&golden[..26], &[0x2C, 1], &golden[28..]].concat());
+    assert_eq!(promise_of_append(named), Ok(promise));
+    assert_eq!(promise_of_append(golden.clone().into()), Ok(None));
     let (target, back) = decode_append(golden.into()).expect("decodes");
     assert_eq!((target, format!("{back:?}")), (9, format!("{request:?}")));
 }
@@ -139,7 +141,7 @@ fn the_snapshot_format_is_fixed() {
     let part = SnapshotPart { transfer: 2, vote, sequence: 5, meta: None, crc, body: "rows".into() };
     let golden = [
         b"rows".to_vec(),
-        vec![3],
+        vec![1],
         le(9),
         le(2),
         le(3),

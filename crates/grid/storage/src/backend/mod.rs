@@ -155,7 +155,7 @@ pub trait StateBackend: Send + Sync + 'static {
 }
 
 /// The error for an I/O failure at a path.
-fn io_error(what: &str, path: &Path, error: &io::Error) -> Error {
+pub(crate) fn io_error(what: &str, path: &Path, error: &io::Error) -> Error {
     let code = if is_full(error) { Code::DiskFull } else { Code::DiskFailed };
     Error::new(code, format!("{what}: {error}")).at(path.display().to_string())
 }

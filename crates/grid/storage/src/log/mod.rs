@@ -18,6 +18,7 @@ mod driver;
 mod format;
 mod group;
 mod image;
+mod inspect;
 mod open;
 mod publish;
 mod queue;
@@ -31,6 +32,7 @@ mod tests;
 
 pub use config::LogConfig;
 pub use group::{GroupLog, LogExtent};
+pub use inspect::stored_entries;
 pub use shared::SharedLog;
 
 use keystead_base::error::Error;

@@ -2,7 +2,7 @@
 
 use super::{Commit, Outcome, Part, Parts, Rows, Seen, Share, slot_in};
 use crate::limits::{LOCK_WAIT, RETRY_FOR};
-use crate::links::{Links, await_version};
+use crate::links::Links;
 use crate::messages::{Message, Named, decode, encode};
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -201,7 +201,6 @@ impl Changes {
                 RETRY_FOR,
             )
         };
-        await_version(&*links).await?;
         let stored =
             stream::iter(staged).map(stage).buffer_unordered(PARALLEL_PARTS).try_for_each(|_| futures::future::ok(()));
         let shares = commit.shares.clone();

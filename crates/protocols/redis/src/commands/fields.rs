@@ -1,4 +1,4 @@
-//! The fields of a hash, which may expire. This belongs to the grid's format version 3.
+//! The fields of a hash, which may expire.
 //!
 //! The items of the members come first in the tree, and only they count in its header. These follow:
 //!

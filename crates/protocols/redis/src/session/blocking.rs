@@ -56,7 +56,7 @@ impl<H: Host> Session<H> {
     pub(super) async fn block(&mut self, spec: &Spec, args: Vec<Bytes>) -> Result<Reply> {
         let began_ms = self.host.now_ms();
         let (slot, spans) = match self.route(spec, &args) {
-            Err(error) if error == CROSS_SLOT && self.may_span().await => (spec.first_slot(&args)?, true),
+            Err(error) if error == CROSS_SLOT && self.may_span() => (spec.first_slot(&args)?, true),
             slot => (slot?, false),
         };
         let target = Target { keys: spec.keys(&args).into_iter().cloned().collect(), slot, spans };

@@ -132,16 +132,11 @@ impl<H: Host> Session<H> {
             }
         }
         if let Some(classes) = classes {
-            if classes != Classes::default() {
-                self.require_format_3("keyspace notifications").await?;
-            }
             self.host.set_notifications(&classes.text()).await?;
         }
         if let Some((_, value)) = tuning.iter().rfind(|each| each.0 == TRIM_BLOCK) {
             let block = value.parse().ok().filter(|block| *block != 100).unwrap_or(0);
-            if block == 0 || self.host.spans_slots(true).await {
-                self.host.hub().trim_block.store(block, Ordering::Relaxed);
-            }
+            self.host.hub().trim_block.store(block, Ordering::Relaxed);
         }
         self.host.hub().state().tuning.extend(tuning);
         self.host.audit("config-set");

@@ -58,7 +58,6 @@ impl<H: Host> Session<H> {
     /// Runs a library's code on a leader, where scripts have their limits, to learn its functions.
     async fn inspect_library(&mut self, code: &Bytes) -> Result<Library> {
         let name = Library::name_in(code)?;
-        self.require_format_3("functions").await?;
         let work = Work::Command(vec!["fcall_ro".into(), call_of(b"", code), "0".into()]);
         let listed = decoded(&self.execute_one(Unit::new(None, false, work)).await.reply)?;
         let function = |item: &Reply| {

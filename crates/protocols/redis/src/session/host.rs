@@ -79,13 +79,7 @@ pub trait Host: Send {
     /// Runs units, those of one slot in order, and returns an answer for each.
     fn execute(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send;
 
-    /// Whether units may have keys of several slots. With `enable`, the grid is prepared for that if it can be.
-    #[doc(hidden)]
-    fn spans_slots(&mut self, _enable: bool) -> impl Future<Output = bool> + Send {
-        async { false }
-    }
-
-    /// Runs units of any slots, all in order. Only if the host [spans slots](Host::spans_slots).
+    /// Runs units of any slots, all in order.
     #[doc(hidden)]
     fn execute_in_order(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send {
         self.execute(units)
@@ -113,7 +107,7 @@ pub trait Host: Send {
     #[doc(hidden)]
     fn wait_in_group(&mut self, _group: &Bytes) {}
 
-    /// Makes the later calls use a database. One other than 0 needs a host that [spans slots](Host::spans_slots).
+    /// Makes the later calls use a database.
     #[doc(hidden)]
     fn select(&mut self, database: u8) -> impl Future<Output = Result<(), String>> + Send {
         async move { if database == 0 { Ok(()) } else { Err(UNSUPPORTED.to_owned()) } }

@@ -20,7 +20,7 @@ mod transaction;
 pub use access::{DEFAULT_USER, Denied, Role};
 pub use host::{Host, KeyPage, Peer, Position, Topology};
 
-use crate::args::{Result, ensure, fail, word};
+use crate::args::{Result, fail, word};
 use crate::functions::Library;
 use crate::hub::statistics::Statistics;
 use crate::hub::{Activity, Client, Mailbox, Query};
@@ -77,8 +77,6 @@ pub struct Session<H: Host> {
     unanswered: VecDeque<Unanswered>,
     replies: Replies,
     database: u8,
-    /// Whether the grid is known to have format version 3.
-    has_format_3: bool,
     /// Set while the client caches what it reads.
     cached: Option<Box<tracking::Cached>>,
     /// The libraries of functions, as the current pipeline has read them.
@@ -117,7 +115,6 @@ impl<H: Host> Session<H> {
             unanswered: VecDeque::new(),
             replies: Replies::On,
             database: 0,
-            has_format_3: false,
             cached: None,
             libraries: None,
             calls: BTreeMap::new(),
@@ -180,10 +177,6 @@ impl<H: Host> Session<H> {
         self.check_subscribed(spec)?;
         if spec.is_script() {
             spec = Box::pin(self.resolve_script(spec, &mut args)).await?;
-        } else if spec.needs_format_3() {
-            Box::pin(self.require_format_3("fields that expire")).await?;
-        } else if self.cached.is_some() && !self.has_format_3 {
-            self.has_format_3 = Box::pin(self.host.spans_slots(false)).await;
         }
         if self.transaction.is_some() && !matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
         {
@@ -227,12 +220,6 @@ impl<H: Host> Session<H> {
             is_tracking: self.cached.is_some(),
             trim_block: NonZeroU16::new(hub.trim_block.load(Ordering::Relaxed)),
         }
-    }
-
-    /// Raises the grid's format version if that is needed and possible.
-    async fn require_format_3(&mut self, feature: &str) -> Result<()> {
-        self.has_format_3 = self.has_format_3 || self.host.spans_slots(true).await;
-        ensure(self.has_format_3, format!("ERR {feature} need every peer of the grid to run this release").into())
     }
 
     /// Runs the gathered commands, and appends their replies.
@@ -302,17 +289,12 @@ impl<H: Host> Session<H> {
     /// Caches the script of an `EVAL`, or puts that of an `EVALSHA` or `FCALL` into the arguments.
     async fn resolve_script(&mut self, spec: &'static Spec, args: &mut [Bytes]) -> Result<&'static Spec> {
         if spec.name.starts_with("fcall") {
-            // There are no functions before that version.
-            let spec = self.resolve_function(spec, args).await?;
-            return self.require_format_3("functions").await.map(|()| spec);
+            return self.resolve_function(spec, args).await;
         } else if spec.name.starts_with("evalsha") {
             args[1] = self.find_script(&args[1]).await.ok_or(fail("NOSCRIPT No matching script. Please use EVAL."))?;
         } else {
             self.host.hub().keep_source(&args[1]);
         }
-        let mentions = |name: &&str| memchr::memmem::find(&args[1], name.as_bytes()).is_some();
-        self.has_format_3 = self.has_format_3
-            || self.host.spans_slots(["hexpire", "hpexpire", "HEXPIRE", "HPEXPIRE"].iter().any(mentions)).await;
         Ok(spec)
     }
 }

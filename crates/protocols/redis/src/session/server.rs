@@ -151,9 +151,6 @@ impl<H: Host> Session<H> {
     async fn select(&mut self, database: u8) -> Result<Reply> {
         if database != self.database {
             ensure(self.watched.is_empty(), fail("ERR SELECT cannot change the database while keys are watched"))?;
-            if database != 0 {
-                self.require_format_3("databases other than 0").await?;
-            }
             self.host.select(database).await?;
             self.database = database;
         }

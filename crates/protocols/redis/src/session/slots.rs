@@ -1,7 +1,7 @@
 //! Commands and pipelines that use several slots.
 //!
-//! A plain client sees one server: such a command is one unit, and its round runs in order. A cluster client, and any
-//! client while the grid cannot run transactions, gets `CROSSSLOT` unless the command can be split by slot.
+//! A plain client sees one server: such a command is one unit, and its round runs in order. A cluster client
+//! gets `CROSSSLOT` unless the command can be split by slot.
 
 use super::{Host, Planned, Session, decoded};
 use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, wrong_arity};
@@ -33,8 +33,8 @@ impl<H: Host> Session<H> {
     }
 
     /// Whether a unit of this connection may have keys of several slots.
-    pub(super) async fn may_span(&mut self) -> bool {
-        !self.follows_redirects && self.host.spans_slots(true).await
+    pub(super) fn may_span(&self) -> bool {
+        !self.follows_redirects
     }
 
     /// Whether the command must follow a gathered one, but could take effect before it.
@@ -75,7 +75,7 @@ impl<H: Host> Session<H> {
             Err(error) if error != CROSS_SLOT => return Err(error),
             Err(_) if splits => return self.run_whole_or_split(spec, args).await,
             Err(error) => {
-                ensure(self.may_span().await, error)?;
+                ensure(self.may_span(), error)?;
                 let slot = spec.first_slot(&args)?;
                 self.round.is_ordered = true;
                 self.gather(spec, slot, args);
@@ -88,7 +88,7 @@ impl<H: Host> Session<H> {
             }
             Ok(None) => self.gather(spec, None, args),
             Ok(slot) => {
-                match (self.round.has_script || spec.uses_any_key(&args)) && self.host.spans_slots(false).await {
+                match self.round.has_script || spec.uses_any_key(&args) {
                     true => self.round.is_ordered = true,
                     false => self.run_gathered().await,
                 }
@@ -101,15 +101,13 @@ impl<H: Host> Session<H> {
     /// A command that is too large for one transaction is atomic only within each slot.
     async fn run_whole_or_split(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
         let slot = spec.first_slot(&args)?;
-        if self.may_span().await {
+        if self.may_span() {
             self.run_gathered().await;
             let answer = self.execute_spanning(self.unit(spec, slot, args.clone())).await;
             if !answer.reply.starts_with(b"-ERR") || memchr::memmem::find(&answer.reply, b"exceed").is_none() {
                 self.planned.push(Planned::Ready(Reply::Encoded(answer.reply)));
                 return Ok(());
             }
-        } else if self.round.has_script && !self.follows_redirects {
-            self.run_gathered().await;
         }
         self.split(spec, &args)
     }

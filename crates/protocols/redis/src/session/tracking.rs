@@ -75,8 +75,6 @@ impl<H: Host> Session<H> {
         let prefixes = tracker.prefixes.as_deref().unwrap_or_default();
         let fits = prefixes.len() <= MAX_PREFIXES && prefixes.iter().map(Bytes::len).sum::<usize>() <= MAX_KEY_BYTES;
         ensure(fits, fail("ERR the prefixes exceed the limit of 256, or of 64 KiB"))?;
-        // A restored grid can have fields that expire, before anything has raised its version.
-        self.has_format_3 = self.host.spans_slots(true).await;
         self.host.hub().state().tracking.waiting.insert(self.id);
         let followed = self.host.follow_changes().await;
         let mut state = self.host.hub().state();

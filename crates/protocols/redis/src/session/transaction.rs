@@ -69,7 +69,7 @@ impl<H: Host> Session<H> {
         let keys = data().flat_map(|(spec, args)| spec.keys(args)).chain(watched.iter().map(|(key, _)| key));
         let slots: Vec<u16> = keys.map(|key| slot_of(key)).collect();
         let spans = slots.windows(2).any(|pair| pair[0] != pair[1]);
-        ensure(!spans || self.may_span().await, CROSS_SLOT)?;
+        ensure(!spans || self.may_span(), CROSS_SLOT)?;
         let mut results = Bytes::new();
         if !slots.is_empty() || data().next().is_some() {
             let writes = data().any(|(spec, _)| spec.writes());

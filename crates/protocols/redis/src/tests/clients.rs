@@ -61,9 +61,9 @@ fn a_push_runs_after_the_commands_before_it() {
     for push in ["rpush q 1", "lpush q 1", "xadd q * f v", "rpoplpush q q"] {
         assert_eq!(round_sizes(&format!("set a 1\nset b 1\n{push}\nset c 1")), [2, 2], "{push}");
     }
-    // A script may use any key, so nothing overtakes it either.
-    assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [2, 1, 1]);
-    assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [3, 1, 1]);
+    // A script may use any key, so its whole round runs in order.
+    assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [4]);
+    assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [1, 1, 1, 1]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn databases_have_their_own_keys() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     assert_eq!(
         client.text("set k 0\nselect 1\nget k\nset k 1\nkeys *\nselect 0\nget k"),
         "+OK +OK $-1 +OK *1 $1 k +OK $1 0"
@@ -12,12 +12,11 @@ fn databases_have_their_own_keys() {
     assert_eq!(client.text("select 16\nselect -1").matches("-ERR DB index is out of range").count(), 2);
     assert!(client.text("select 15\nclient info").contains(" db=15 "));
     assert_eq!(client.text("reset\nget k"), "+RESET $1 0");
-    assert!(Client::new().text("select 1").contains("need every peer"));
 }
 
 #[test]
 fn nothing_spans_databases() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     client.text("select 1\nset k 1");
     assert!(client.text("multi\nselect 0\nset k 2\nexec").contains("EXECABORT"));
     assert_eq!(client.text("multi\nselect 1\ncopy k c db 1\nexec"), "+OK +QUEUED +QUEUED *2 +OK :1");
@@ -32,7 +31,7 @@ fn nothing_spans_databases() {
 
 #[test]
 fn config_accepts_only_what_is_harmless_or_true() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let set = "config set hash-max-ziplist-entries 7 appendonly no maxmemory-policy noeviction";
     assert_eq!(client.text(set), "+OK");
     let shown = client.ask("config get hash-max-listpack-entries appendonly");

@@ -236,7 +236,7 @@ fn no_mixture_of_arguments_panics() {
 #[test]
 fn sorting_by_other_keys_agrees_with_redis_server() {
     let Some((_server, mut redis)) = start_redis() else { return };
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let setup = "rpush list 3 1 4 2 5|sadd set 1 2 3 4 5|zadd zset 9 1 8 2 7 3|mset w1 30 w2 4 w3 4.0 w4-> x n1 b n2 a|\
                  hset h1 f 2|hset h2 f 1|hset h3 g 0|rpush w4 other";
     let options = "by w*|by w* desc limit 1 3|by h*->f get # get n*|by n*|by n* alpha limit 3 2|get h*->f get none|\

@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 #[test]
 fn replies_are_those_of_redis_7_4() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     for (line, reply) in [
         ("hexpire k 9 fields 2 a b", "*2 :-2 :-2"),
         ("hset k a 1 b 2 c 3", ":3"),
@@ -33,7 +33,7 @@ fn replies_are_those_of_redis_7_4() {
 
 #[test]
 fn a_key_keeps_its_own_expiry() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     client.text("hset k a 1\nhexpire k 10 fields 1 a");
     assert_eq!(client.text("ttl k\npersist k\nexpire k 50 nx\nttl k\ncopy k c\nrename c d"), ":-1 :0 :1 :50 :1 +OK");
     assert_eq!(client.text("hset k b 1\ncopy d s\nset s v keepttl\nttl s"), ":1 :1 +OK :50");
@@ -43,14 +43,10 @@ fn a_key_keeps_its_own_expiry() {
 }
 
 #[test]
-fn only_format_3_gets_fields_that_expire() {
+fn a_field_that_expires_has_golden_bytes() {
     let mut client = Client::new();
     client.text("hset k a 1");
-    for line in ["hexpire k 9 fields 1 a", "eval \"return redis.call('hexpire', 'k', 9, 'fields', 1, 'a')\" 1 k"] {
-        assert!(client.text(line).contains("need every peer"), "{line}");
-    }
     let plain = client.store().entries[&b"k"[..]].data.clone();
-    client.store().spans_slots = true;
     assert_eq!(client.text("eval \"return redis.call('hpexpire', 'k', 256, 'fields', 1, 'a')\" 1 k"), "*1 :1");
     let header = client.store().entries[&b"k"[..]].header().unwrap();
     let golden = [
@@ -66,14 +62,14 @@ fn only_format_3_gets_fields_that_expire() {
 
 #[test]
 fn a_client_cannot_cache_fields_that_expire() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     client.text("hset k a 1 b 1\nhexpire k 9 fields 1 a\nhello 3\nclient tracking on\nhget k a");
     assert_eq!(client.messages(), ">2 $10 invalidate *1 $1 k");
 }
 
 #[test]
 fn a_large_hash_agrees_with_a_model() {
-    let (mut client, mut random) = (Client::upgraded(), StdRng::seed_from_u64(1));
+    let (mut client, mut random) = (Client::new(), StdRng::seed_from_u64(1));
     // Each field's value and expiry.
     let mut model = BTreeMap::<String, (i64, u64)>::new();
     for step in 0..6000 {

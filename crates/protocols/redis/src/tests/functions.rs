@@ -11,7 +11,7 @@ const READER: &str = "\"#!lua name=view\\nredis.register_function{function_name=
 #[test]
 fn functions_agree_with_redis_server() {
     let Some((_server, mut redis)) = start_redis() else { return };
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let load = |code: &str| format!("function load \"#!lua name=other\\n{code}\"");
     let lines = format!(
         "fcall add 1 k 1|function load {LIBRARY}|function load {LIBRARY}|function load replace {LIBRARY}|\
@@ -53,7 +53,7 @@ fn functions_agree_with_redis_server() {
 
 #[test]
 fn a_call_sees_the_latest_library() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let tripled = LIBRARY.replace("= 2", "= 3");
     let lines = format!("function load {LIBRARY}\nfcall add 1 k 1\nfunction load replace {tripled}\nfcall add 1 k 1");
     assert_eq!(client.text(&lines), "$4 shop :2 $4 shop :5");
@@ -61,12 +61,11 @@ fn a_call_sees_the_latest_library() {
     assert_eq!(client.text("multi\nfcall add 1 k 1\nexec"), "+OK +QUEUED *1 :7");
     assert!(client.text("multi\nfunction flush\nexec").contains("EXECABORT"));
     assert_eq!(Client::new().text("function flush"), "+OK");
-    assert!(Client::new().text(&format!("function load {LIBRARY}")).contains("need every peer"));
 }
 
 #[test]
 fn stored_libraries_have_golden_bytes() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let code = words(READER).remove(0);
     client.text(&format!("function load {READER}"));
     let golden =
@@ -76,7 +75,7 @@ fn stored_libraries_have_golden_bytes() {
 
 #[test]
 fn a_function_cannot_keep_state_in_globals() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     for change in ["left = 1", "redis = 1", "redis.left = 1", "setmetatable(_G, {})", "getmetatable(_G).__index = {}"] {
         client.text(&format!(
             "function load replace \"#!lua name=l\\nredis.register_function('f', function() {change} end)\""

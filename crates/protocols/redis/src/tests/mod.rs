@@ -37,8 +37,8 @@ struct Store {
     now_ms: u64,
     /// What the last unit spent.
     spent: usize,
-    /// Whether it stands for a grid with format version 3.
-    spans_slots: bool,
+    /// Whether a unit sees only its own slot, as in its first run on a leader.
+    is_one_slot: bool,
     /// The written keys that the hub has not been told of.
     changed: Vec<(Bytes, Option<&'static str>)>,
 }
@@ -53,7 +53,7 @@ impl Rows for Store {
     }
 
     fn spans_slots(&self) -> bool {
-        self.spans_slots
+        !self.is_one_slot
     }
 }
 
@@ -77,7 +77,7 @@ impl Store {
         let id = |entry: &Entry| entry.header().map(|header| header.id);
         let kept: Vec<u64> = outcome.writes.entries.values().flatten().filter_map(id).collect();
         for (key, entry) in outcome.writes.entries {
-            assert!(self.spans_slots || Some(slot_of(&key)) == unit.slot, "{unit:?} wrote outside of its slot");
+            assert!(!self.is_one_slot || Some(slot_of(&key)) == unit.slot, "{unit:?} wrote outside of its slot");
             self.changed.push((key.clone(), None));
             let old = match entry {
                 Some(entry) => self.entries.insert(key, Entry { revision: self.revision, ..entry }),
@@ -192,14 +192,10 @@ impl Host for MemoryHost {
         answers
     }
 
-    async fn spans_slots(&mut self, _: bool) -> bool {
-        self.store.lock().unwrap().spans_slots
-    }
-
     async fn select(&mut self, database: u8) -> Result<(), String> {
         let (now_ms, mut all) = (self.now_ms(), self.databases.lock().unwrap());
         all.entry(0).or_insert_with(|| self.store.clone());
-        let new = || Arc::new(Mutex::new(Store { now_ms, spans_slots: true, ..Store::default() }));
+        let new = || Arc::new(Mutex::new(Store { now_ms, ..Store::default() }));
         self.store = all.entry(database).or_insert_with(new).clone();
         Ok(())
     }
@@ -291,10 +287,10 @@ impl Client {
         Client::to(host)
     }
 
-    /// A connection to a grid with format version 3.
-    fn upgraded() -> Self {
+    /// A connection whose units see only their own slot.
+    fn within_slots() -> Self {
         let client = Client::new();
-        client.store().spans_slots = true;
+        client.store().is_one_slot = true;
         client
     }
 

@@ -35,7 +35,7 @@ fn events_of_redis(subscriber: &mut UnixStream) -> Vec<String> {
 fn events_agree_with_redis_server() {
     let Some((server, mut redis)) = start_redis() else { return };
     let mut theirs = server.connect();
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let (mut ours, mut differences) = (client.another(), BTreeMap::new());
     let (setting, subscribe) = ("config set notify-keyspace-events EAn", "psubscribe __key*");
     drop((
@@ -67,7 +67,7 @@ fn events_agree_with_redis_server() {
 
 #[test]
 fn events_follow_the_setting_the_database_and_the_commit() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     let mut subscriber = client.another();
     subscriber.text("psubscribe *");
     client.text(
@@ -87,5 +87,4 @@ fn events_follow_the_setting_the_database_and_the_commit() {
     assert!(client.session.host.hub.needs_changes());
     subscriber.store().changed = vec![("a".into(), Some("expired")), ("b".into(), Some("evicted")), ("c".into(), None)];
     assert_eq!(subscriber.messages(), "*4 $8 pmessage $1 * $22 __keyevent@0__:expired $1 a");
-    assert!(Client::new().text("config set notify-keyspace-events KA").contains("need every peer"));
 }

@@ -5,12 +5,21 @@ use crate::unit::{Effect, Work};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
-fn some_commands_are_split_across_slots_and_the_others_refused() {
+fn a_plain_client_uses_keys_of_any_slots() {
     let mut client = Client::new();
     assert_eq!(client.text("mset a 1 b 2 {a}c 3\nmget b x {a}c a"), "+OK *4 $1 2 $-1 $1 3 $1 1");
-    assert!(client.text("rename a b").starts_with("-CROSSSLOT"));
+    assert_eq!(client.text("rename b c\nrename c b"), "+OK +OK");
     assert_eq!(client.text("exists a b a\nping\ndel a b x\ndbsize"), ":3 +PONG :2 :1");
     assert_eq!(client.text("nope a"), "-ERR unknown command 'nope', with args beginning with: 'a'");
+}
+
+#[test]
+fn for_a_cluster_client_some_commands_are_split_by_slot_and_the_others_refused() {
+    let mut client = Client::within_slots();
+    client.text("cluster slots");
+    assert_eq!(client.text("mset b 1 c 2 {b}d 3\nmget c x {b}d b"), "+OK *4 $1 2 $-1 $1 3 $1 1");
+    assert!(client.text("rename b c").starts_with("-CROSSSLOT"));
+    assert!(client.text("multi\nincr b\nincr c\nexec").contains("-CROSSSLOT"));
 }
 
 #[test]
@@ -28,7 +37,6 @@ fn a_transaction_runs_whole_or_not_at_all() {
     let replies = client.text("multi\nincr a\nping\nlpop a\nblpop {a}l 0\nexec");
     assert!(replies.ends_with("*4 :1 +PONG -WRONGTYPE Operation against a key holding the wrong kind of value *-1"));
     assert!(client.text("multi\nincr a\nnope\nexec").contains("-EXECABORT"));
-    assert!(client.text("multi\nincr a\nincr b\nexec").contains("-CROSSSLOT"));
     client.text("watch a");
     client.another().text("incr a");
     assert_eq!(client.text("multi\nincr a\nexec"), "+OK +QUEUED *-1");
@@ -78,7 +86,7 @@ fn eval(client: &mut Client, script: &str, rest: &str) -> String {
 
 #[test]
 fn scripts_run_in_their_slot_and_are_cached() {
-    let mut client = Client::new();
+    let mut client = Client::within_slots();
     assert_eq!(eval(&mut client, "return redis.call('incrby', KEYS[1], ARGV[1] * 2)", "1 a 4"), ":8");
     assert_eq!(eval(&mut client, "return redis.call('incr', 'a')", "0"), ":9");
     assert!(eval(&mut client, "return redis.call('incr', 'b')", "1 a").contains("non local key"));
@@ -327,7 +335,7 @@ fn a_move_to_a_set_that_has_the_member_does_not_write_it() {
 
 #[test]
 fn approximate_trimming_removes_the_blocks_that_redis_would() {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     client.text(&"xadd s * f v\n".repeat(300));
     assert_eq!(client.text("xtrim s maxlen 255\nxtrim s maxlen ~ 144"), ":45 :55");
     assert_eq!(client.text("config set stream-node-max-entries 10\nxtrim s maxlen ~ 144"), "+OK :50");

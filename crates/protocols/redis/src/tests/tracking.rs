@@ -7,7 +7,7 @@ fn invalidation(key: &str) -> String {
 }
 
 fn tracker(options: &str) -> (Client, Client) {
-    let mut client = Client::upgraded();
+    let mut client = Client::new();
     assert!(client.text(&format!("hello 3\nclient tracking on {options}")).ends_with("+OK"));
     let writer = client.another();
     (client, writer)
@@ -50,7 +50,7 @@ fn the_modes_choose_the_keys() {
 
 #[test]
 fn messages_can_go_to_another_connection() {
-    let mut listener = Client::upgraded();
+    let mut listener = Client::new();
     let mut client = listener.another();
     listener.text("subscribe __redis__:invalidate");
     assert!(client.text("client tracking on redirect 9").contains("does not exist"));

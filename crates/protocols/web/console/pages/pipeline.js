@@ -117,7 +117,7 @@ function sqlCard(pipeline) {
     const links = names.map((name, at) => [at > 0 && ", ", h("a", { href: route("tables", name) }, name)]);
     return names.length > 0 && h("span", null, `${verb} `, links);
   };
-  const why = "No text is kept for a streaming SELECT, if a hint has a secret, or if a peer ran 0.1.1.";
+  const why = "No text is kept for a streaming SELECT, or if a hint has a secret. An upgraded job may have none.";
   return card("SQL", [tables("Reads", reads), tables("Writes", writes)], text ? statement(text) : empty(why));
 }
 

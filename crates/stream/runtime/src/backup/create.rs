@@ -12,7 +12,7 @@ use futures::{StreamExt, TryFutureExt, stream};
 use keystead_base::error::{Code, Error, Result};
 use keystead_meta::MetaView;
 use keystead_meta::apps::App;
-use keystead_meta::pipelines::{PIPELINES_VERSION, PipelineRow, PipelineState, activate};
+use keystead_meta::pipelines::{PipelineRow, PipelineState};
 use keystead_transactions::snapshots::Snapshots;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,9 +32,6 @@ impl Runtime {
         }
         cluster.refresh().await?;
         let view = cluster.view();
-        // Every member must know these messages. The version stays, since nothing new is stored in the grid.
-        activate(&view, PIPELINES_VERSION)?;
-
         let apps = deployed_apps(&view);
         let rows = view.extensions.pipelines.all().map(|each| each.row.clone());
         let rows: Vec<PipelineRow> = rows.filter(|row| !serves_a_client(row)).collect();

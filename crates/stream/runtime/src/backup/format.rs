@@ -1,4 +1,4 @@
-//! The files of a backup. It has version 2 if it has apps or secrets, which 0.1.1 would leave out, and else version 1.
+//! The files of a backup.
 //!
 //! `_backup` is written last. It is the line `keystead-backup VERSION CHECKSUM` and then the [`Manifest`] as JSON. A
 //! data file is a sequence of rows: the row's key after its varint length, then 0 for a deleted row, or 1 and the value
@@ -21,8 +21,9 @@ pub(super) const MANIFEST: &str = "_backup";
 pub(super) const DATA: &str = "maps";
 pub(super) const SAVEPOINTS: &str = "pipelines";
 const MAGIC: &str = "keystead-backup";
-const VERSION: &str = "1";
-const APPS_VERSION: &str = "2";
+const VERSION: &str = "2";
+/// Stored backups may have this version, which lacks only apps and secrets.
+const WITHOUT_APPS: &str = "1";
 
 /// A row's key, and its value unless it is deleted.
 pub(super) type Row = (Bytes, Option<Bytes>);
@@ -68,17 +69,16 @@ pub(super) struct DataFile {
 impl Manifest {
     pub fn encode(&self) -> Result<Bytes> {
         let json = serde_json::to_string(self).map_err(|error| Error::internal(error.to_string()))?;
-        let version = if self.apps.is_empty() && self.secrets.is_empty() { VERSION } else { APPS_VERSION };
-        Ok(format!("{MAGIC} {version} {:016x}\n{json}", xxh3_64(json.as_bytes())).into())
+        Ok(format!("{MAGIC} {VERSION} {:016x}\n{json}", xxh3_64(json.as_bytes())).into())
     }
 
     fn decode(bytes: &[u8]) -> Result<Manifest> {
         let (head, json) = str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n')).unwrap_or_default();
         match head.split(' ').collect::<Vec<_>>()[..] {
-            [MAGIC, VERSION | APPS_VERSION, checksum] if checksum == format!("{:016x}", xxh3_64(json.as_bytes())) => {
+            [MAGIC, VERSION | WITHOUT_APPS, checksum] if checksum == format!("{:016x}", xxh3_64(json.as_bytes())) => {
                 serde_json::from_str(json).map_err(|_| damaged(MANIFEST))
             }
-            [MAGIC, version, ..] if ![VERSION, APPS_VERSION].contains(&version) && version.parse::<u32>().is_ok() => {
+            [MAGIC, version, ..] if ![VERSION, WITHOUT_APPS].contains(&version) && version.parse::<u32>().is_ok() => {
                 Err(Error::new(Code::UnknownFormat, format!("the backup has version {version}"))
                     .remedy("restore it with the release that made it, or a later one"))
             }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_with_apps_has_version_2() {
+    fn a_manifest_with_apps_has_golden_bytes() {
         let json = concat!(
             r#"{"id":"x","created_ms":1,"maps":[],"catalog":{},"pipelines":[],"files":[],"#,
             r#""apps":{"a":{"active":1,"tasks":["t"],"versions":[]}}}"#
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_with_secrets_has_version_2() {
+    fn a_manifest_with_secrets_has_golden_bytes() {
         let json = concat!(
             r#"{"id":"x","created_ms":1,"maps":[],"catalog":{},"pipelines":[],"files":[],"#,
             r#""secrets":{"a":null,"b":{"file":"/b"}}}"#
@@ -178,7 +178,10 @@ mod tests {
             r#""is_paused":true,"checkpoints":null}],"files":[{"name":"f","bytes":2,"checksum":3,"#,
             r#""slots":{"start":4,"end":5}}]}"#
         );
-        let golden = format!("keystead-backup 1 {:016x}\n{json}", xxh3_64(json.as_bytes())).into_bytes();
+        let file =
+            |version| format!("keystead-backup {version} {:016x}\n{json}", xxh3_64(json.as_bytes())).into_bytes();
+        let golden = file(2);
+        assert_eq!(Manifest::decode(&file(1)).unwrap().encode().unwrap(), golden);
         assert_eq!(Manifest::decode(&golden).unwrap().encode().unwrap(), golden);
         for at in 0..golden.len() {
             let mut changed = golden.clone();

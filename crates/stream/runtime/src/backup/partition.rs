@@ -64,7 +64,7 @@ struct Message {
     attempt: u64,
     partition: PartitionId,
     job: Job,
-    /// The slots that the job is for, unless those are all of the partition's. It belongs to format version 3.
+    /// The slots that the job is for, unless those are all of the partition's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     slots: Option<SlotRange>,
 }

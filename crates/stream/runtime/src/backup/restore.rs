@@ -14,7 +14,6 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{KeyCodec, MapId, MapSpec, SlotRange, ValueCodec};
 use keystead_meta::partitions::{self, Demand, Proposal, RESTORE_MARKER as MARKER};
-use keystead_meta::pipelines::{PIPELINES_VERSION, activate};
 use keystead_meta::secrets::Origin;
 use keystead_meta::{self as meta, MetaView, RowChange};
 use std::time::Duration;
@@ -104,8 +103,7 @@ impl Runtime {
                 }
                 meta::apps::replace(view, name, Some(app.clone()))?;
             }
-            check_secrets(view, manifest)?;
-            activate(view, PIPELINES_VERSION)
+            check_secrets(view, manifest)
         };
         check(&self.env.cluster.view())?;
         let check_empty = || self.on_partitions("checking that the grid is empty", activity, |_| Job::CheckEmpty);
@@ -113,9 +111,8 @@ impl Runtime {
         self.split_for(manifest.files.iter().map(|file| file.bytes).sum(), activity).await?;
         // Again, since that can take long.
         check_empty().await?;
-        self.env.cluster.change(&check).await?;
         let spec = MapSpec::new(marker, KeyCodec::Utf8, ValueCodec::Utf8);
-        let mark = |view: &MetaView| check(view).and_then(|_| Ok(meta::new_map(view, &spec)?.changes));
+        let mark = |view: &MetaView| check(view).and_then(|()| Ok(meta::new_map(view, &spec)?.changes));
         self.env.cluster.change(&mark).await
     }
 
@@ -127,7 +124,7 @@ impl Runtime {
             let (peers, memory_limit) = (view.takers(|_| true), cluster.memory_limit());
             let proposal = partitions::propose(view, Demand { peers, bytes, memory_limit, ..Demand::default() });
             let is_due = |proposal: &Proposal| proposal.count > view.partitions() && !view.is_repartitioning();
-            // An older member prevents it.
+            // A count that cannot be reached now does not stop the restore.
             Ok(proposal.filter(is_due).and_then(|it| partitions::adopt(view, &it).ok()).unwrap_or_default())
         };
         cluster.change(&grow).await?;

@@ -1,7 +1,7 @@
 //! What the peers of a pipeline send each other, and its encoding.
 //!
-//! A frame is: version (1) | launch (varint) | the sending peer's epoch (varint) | messages. Each message is
-//! a tag and varints. Once the pipeline's shards have been split, the version is 2 and their count follows the epoch.
+//! A frame is: version (1) | launch | the sending peer's epoch | the count of shards, or 0 if they have never been
+//! split | messages. Each message is a tag and numbers. All numbers are varints.
 
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
@@ -9,12 +9,9 @@ use keystead_stream::Timestamp;
 use keystead_stream::engine::varint::{put, put_bytes, put_signed, take, take_bytes, take_signed};
 
 const VERSION: u8 = 1;
-const SPLIT_VERSION: u8 = 2;
 const CHUNK: u8 = 1;
 const ACK: u8 = 2;
 const REPORT: u8 = 3;
-/// Its bits of older output follow the tag.
-const REPORT_WITH_OLDER: u8 = 4;
 
 /// Records of one channel. Without records it is a probe, which asks whether everything up to `after` has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,12 +96,7 @@ impl Message {
                 head(ACK, &[*edge as u64, (*sender).into(), (*receiver).into(), *next, (*resend).into()]);
             }
             Message::Report(Report { shard, term, start, done, older, nodes }) => {
-                let numbers = [*older, (*shard).into(), *term, *start, (*done).into(), nodes.len() as u64];
-                if *older == 0 {
-                    head(REPORT, &numbers[1..])
-                } else {
-                    head(REPORT_WITH_OLDER, &numbers)
-                }
+                head(REPORT, &[*older, (*shard).into(), *term, *start, (*done).into(), nodes.len() as u64]);
                 let times = nodes.iter().flat_map(|node| [node.watermark, node.least_active, node.greatest]);
                 times.for_each(|time| put_signed(out, time.0));
             }
@@ -130,8 +122,8 @@ impl Message {
                 next: take(rest)?,
                 resend: take(rest)? == 1,
             }),
-            tag @ (REPORT | REPORT_WITH_OLDER) => {
-                let older = if tag == REPORT { 0 } else { take(rest)? };
+            REPORT => {
+                let older = take(rest)?;
                 let (shard, term, start, done) = (small(rest)?, take(rest)?, take(rest)?, take(rest)? == 1);
                 let count = small(rest)?;
                 let mut time = || take_signed(rest).map(Timestamp);
@@ -154,8 +146,10 @@ pub(crate) struct Generation {
 
 pub(super) fn encode_frame(Generation { launch, shards }: Generation, epoch: u64, messages: &[Message]) -> Bytes {
     let mut out = Vec::with_capacity(24 + messages.iter().map(Message::size).sum::<usize>());
-    out.push(if shards.is_some() { SPLIT_VERSION } else { VERSION });
-    [launch, epoch].into_iter().chain(shards.map(u64::from)).for_each(|number| put(&mut out, number));
+    out.push(VERSION);
+    for number in [launch, epoch, shards.unwrap_or(0).into()] {
+        put(&mut out, number);
+    }
     messages.iter().for_each(|message| message.encode(&mut out));
     out.into()
 }
@@ -163,13 +157,9 @@ pub(super) fn encode_frame(Generation { launch, shards }: Generation, epoch: u64
 /// A frame's generation, epoch and messages. Records are not copied.
 pub(crate) fn decode_frame(frame: &Bytes) -> Result<(Generation, u64, Vec<Message>)> {
     let decode = || {
-        let (version, mut rest) = frame.split_first()?;
+        let mut rest = frame.strip_prefix(&[VERSION])?;
         let (launch, epoch) = (take(&mut rest)?, take(&mut rest)?);
-        let shards = match *version {
-            VERSION => None,
-            SPLIT_VERSION => Some(take(&mut rest)?.try_into().ok()?),
-            _ => return None,
-        };
+        let shards = Some(u32::try_from(take(&mut rest)?).ok()?).filter(|shards| *shards > 0);
         let mut messages = Vec::new();
         while !rest.is_empty() {
             messages.push(Message::decode(frame, &mut rest)?);

@@ -119,11 +119,11 @@ fn frames_have_golden_bytes_and_damage_is_refused() {
     let generation = Generation { launch: 9, shards: None };
     let frame = encode_frame(generation, 0, &messages);
     let golden =
-        b"\x01\x09\0\x01\x01\x02\x03\x04\x05\x06\x01r\x02\x01\x02\x03\xac\x02\x01\x03\x01\x02\x03\x01\x01\x02\x01\x04";
+        b"\x01\x09\0\0\x01\x01\x02\x03\x04\x05\x06\x01r\x02\x01\x02\x03\xac\x02\x01\x03\0\x01\x02\x03\x01\x01\x02\x01\x04";
     assert_eq!(&frame[..], golden);
     assert_eq!(decode_frame(&frame), Ok((generation, 0, messages)));
-    assert_eq!(&encode_frame(generation, 7, &[])[..], b"\x01\x09\x07");
-    for length in (0..frame.len()).filter(|length| ![3, 12, 19].contains(length)) {
+    assert_eq!(&encode_frame(generation, 7, &[])[..], b"\x01\x09\x07\0");
+    for length in (0..frame.len()).filter(|length| ![4, 13, 20].contains(length)) {
         assert!(decode_frame(&frame.slice(..length)).is_err(), "cut at {length}");
     }
 }
@@ -133,6 +133,6 @@ fn a_frame_after_a_split_has_golden_bytes() {
     let generation = Generation { launch: 9, shards: Some(24) };
     let messages = vec![Message::Report(Report { shard: 1, term: 2, start: 3, done: false, older: 5, nodes: vec![] })];
     let frame = encode_frame(generation, 7, &messages);
-    assert_eq!(&frame[..], b"\x02\x09\x07\x18\x04\x05\x01\x02\x03\0\0");
+    assert_eq!(&frame[..], b"\x01\x09\x07\x18\x03\x05\x01\x02\x03\0\0");
     assert_eq!(decode_frame(&frame), Ok((generation, 7, messages)));
 }

@@ -82,12 +82,11 @@ enum Request {
     },
     Split,
     /// Waits for a subscription's outputs from a position on. The first shard to answer does so for its whole query.
-    /// Version 0.1.1 refuses it.
     Await {
         node: usize,
         from: u64,
     },
-    /// That of a source's first split, if the shard has it. Version 0.1.1 refuses it.
+    /// That of a source's first split, if the shard has it.
     Checkpoint {
         node: usize,
     },
@@ -107,7 +106,6 @@ enum Answer {
         next: u64,
         has_more: bool,
         /// The read began before the end of the output from before a split.
-        #[serde(default)]
         has_older: bool,
     },
     Acknowledged,
@@ -125,8 +123,7 @@ enum Answer {
 struct Query {
     name: String,
     launch: u64,
-    /// The count of shards that the requests are meant for. Version 0.1.1 knows only one.
-    #[serde(default)]
+    /// The count of shards that the requests are meant for.
     shards: Option<u32>,
     timeout_ms: u64,
     requests: Vec<(u32, Request)>,

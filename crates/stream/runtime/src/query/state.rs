@@ -76,7 +76,7 @@ impl Runtime {
             || Error::new(Code::InvalidToken, "the cursor is not one of this scan").remedy("start without one");
         let slot_of = |row: &[u8]| row.first_chunk().map(|slot| u16::from_be_bytes(*slot));
         let (slots, mut from) = (slots_of(&shards, first.ok_or_else(invalid)?), cursor.slice(4..));
-        // In a cursor of version 0.1.1, the key may be empty or one of operator state.
+        // In a cursor that a client has kept, the key may be empty or one of operator state.
         let mut slot = slot_of(&from).map_or(slots.first.0, |slot| if slot < SLOTS { slot } else { slots.last.0 });
         let (limit, mut entries, mut bytes) = (limit.clamp(1, MAX_PAGE_KEYS), Vec::new(), 0);
         loop {

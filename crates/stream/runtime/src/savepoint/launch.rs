@@ -10,7 +10,7 @@ use futures::{StreamExt, stream};
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result, Retry};
 use keystead_meta::MetaView;
-use keystead_meta::pipelines::{CONVERSIONS_VERSION, PipelineRow, PipelineState, RestoreRow, activate};
+use keystead_meta::pipelines::{PipelineRow, PipelineState, RestoreRow};
 use keystead_stream::engine::savepoint::{DataFile, Metadata, Plan};
 use keystead_wire::report::{Restore, SavepointInfo};
 use std::sync::Arc;
@@ -50,11 +50,6 @@ impl Runtime {
             verify(&folder, plan.saved().files().cloned().collect(), Some(plan.clone()), progress).await?;
             if !plan.dropped().is_empty() {
                 tracing::warn!(pipeline = name, dropped = ?plan.dropped(), "a restore leaves out saved state");
-            }
-            if plan.is_mapped() {
-                let raise = |view: &MetaView| activate(view, CONVERSIONS_VERSION);
-                self.planned(&raise).await?;
-                self.env.cluster.change(&raise).await?;
             }
             self.launch_row(&row, &|view| is_launched(view, &row).map(drop)).await?;
         }

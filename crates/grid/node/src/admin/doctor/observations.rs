@@ -286,7 +286,7 @@ mod tests {
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, GOLDEN);
         assert_eq!(wire::decode::<PeerReport>(&bytes).expect("decodes"), report);
-        // An older peer sends fewer fields, a newer one more.
+        // Another build of this protocol version may send fewer fields, or more.
         let other = wire::decode::<PeerReport>(b"\x01\x82\xadstuck_threads\x02\xa6colour\x05").expect("decodes");
         assert_eq!(other, PeerReport { stuck_threads: 2, ..PeerReport::default() });
     }

@@ -144,6 +144,7 @@ impl Bootstrap {
             }
         }
         let mut foreign_peers = BTreeSet::new();
+        let mut other_versions = BTreeSet::new();
         for turn in 0.. {
             clock::sleep(CHECK_EVERY).await;
             if let Some(seed) = foreign.filter(|_| turn < STARTUP_CHECKS && self.was_always_alone()) {
@@ -159,6 +160,9 @@ impl Bootstrap {
                 Err(error) if error.code == Code::MemberRemoved => return error,
                 Err(error) if error.code == Code::ForeignGrid && foreign_peers.insert(address.clone()) => {
                     tracing::warn!(address, "ignoring a peer of another grid: {}", error.what);
+                }
+                Err(error) if error.code == Code::ProtocolMismatch && other_versions.insert(address.clone()) => {
+                    tracing::warn!(address, "ignoring a peer of another protocol version; stop it and upgrade it");
                 }
                 _ => {}
             }
@@ -179,12 +183,17 @@ impl Bootstrap {
     }
 
     pub(crate) async fn request_join(&self, address: &str, lost: Option<ReplicaId>) -> Result<Welcome> {
-        let join = Join { hello: self.hello(), incarnation: self.directory.identity().incarnation.0, lost };
+        let join = Join {
+            hello: self.hello(),
+            incarnation: self.directory.identity().incarnation.0,
+            lost,
+            holds_data: !self.directory.is_without_data(),
+        };
         let payload = wire::encode(&join)?;
         // A peer that loses power during the call never responds; the probes detect that, so another peer is tried
         // soon.
         let call = LongCall {
-            kind: if self.directory.is_without_data() { kind::JOIN_WITHOUT_DATA } else { kind::JOIN },
+            kind: kind::JOIN,
             payload,
             deadline: JOIN_TIMEOUT,
             sign: (kind::HELLO, Bytes::new()),

@@ -20,11 +20,6 @@ pub(super) fn waiting(what: impl Into<String>) -> Error {
     Error::new(Code::NotReady, what).remedy("")
 }
 
-/// Whether a peer without a grid runs release 0.1.0, which does not report its seeds.
-pub(super) fn is_legacy(peer: &Hello) -> bool {
-    peer.bootstrap.is_none()
-}
-
 /// The founders, with the one that proposes the record first. They need not include this peer.
 ///
 /// The first three seeds are the founders if each of them lists the same three first. Otherwise all peers must know
@@ -39,7 +34,7 @@ pub(super) fn choose_founders(me: &Hello, seeds: &[Seed]) -> Result<Vec<Hello>> 
     let (first, rest) = seeds.split_at(seeds.len().min(MAX_BOOTSTRAP_PEERS));
     let first = answers(me, first, "")?;
     let group: Nodes = first.iter().map(|peer| peer.node).collect();
-    if first.iter().all(|peer| is_legacy(peer) || first_seeds(peer).as_ref() == Some(&group)) {
+    if first.iter().all(|peer| first_seeds(peer).as_ref() == Some(&group)) {
         // Three other seeds could list themselves first, and create a second grid.
         let may_be_rival =
             |seed: &&Seed| seed.hello.as_ref().ok().and_then(first_seeds).is_none_or(|first| first.is_disjoint(&group));
@@ -60,9 +55,7 @@ fn choose_from_set(me: &Hello, seeds: &[Seed], why_all: &str) -> Result<Vec<Hell
     let all: Nodes = peers.iter().map(|peer| peer.node).collect();
     for peer in &peers {
         let Some(state) = &peer.bootstrap else {
-            let what = format!("the peer at {} runs an earlier version, which does not report its seeds", peer.address);
-            let remedy = "upgrade it, or give all peers the same list of at most five seeds, in the same order";
-            return Err(Error::new(Code::FoundingMismatch, what).remedy(remedy));
+            return Err(waiting(format!("the peer at {} has just entered a grid", peer.address)));
         };
         let (address, listed) = (&peer.address, state.configured.join(","));
         let known: Option<Nodes> = state.seeds.iter().copied().chain([Some(peer.node)]).collect();
@@ -101,13 +94,11 @@ fn first_seeds(peer: &Hello) -> Option<Nodes> {
     seeds.iter().take(MAX_BOOTSTRAP_PEERS).copied().collect::<Option<Nodes>>().filter(|nodes| !nodes.is_empty())
 }
 
-/// Prefers a founder that is its own first seed, as release 0.1.0 does; the lowest node id breaks ties.
+/// Prefers a founder that is its own first seed; the lowest node id breaks ties.
 fn proposer_first(mut founders: Vec<Hello>) -> Vec<Hello> {
-    let rank = |(at, peer): &(usize, &Hello)| match &peer.bootstrap {
-        Some(state) if state.seeds.first() == Some(&Some(peer.node)) => (0, peer.node),
-        None if *at == 0 => (1, peer.node),
-        Some(_) => (2, peer.node),
-        None => (3, peer.node),
+    let rank = |(_, peer): &(usize, &Hello)| {
+        let first_seed = peer.bootstrap.as_ref().and_then(|state| *state.seeds.first()?);
+        (first_seed != Some(peer.node), peer.node)
     };
     if let Some(at) = founders.iter().enumerate().min_by_key(rank).map(|(at, _)| at) {
         founders[..=at].rotate_right(1);
@@ -153,8 +144,8 @@ pub(super) fn outcome(record: &BootstrapRecord, answers: &[Option<Hello>], all_s
     let Some((proposer, answer)) = founders.next() else { return Ok(Outcome::Abandoned) };
     let silent = match answer {
         Some(peer) if peer.node == proposer.node => {
-            let is_pending = peer.bootstrap.as_ref().is_none_or(|state| state.pending == Some(record.grid.to_string()));
-            if peer.grid.is_some() || !is_pending {
+            let pending = peer.bootstrap.as_ref().and_then(|state| state.pending.as_ref());
+            if pending != Some(&record.grid.to_string()) {
                 return Ok(Outcome::Abandoned);
             }
             return Err(waiting(format!("{} has proposed a grid, and waits for the other founders", proposer.address)));

@@ -5,7 +5,7 @@
 //! Only its proposer commits a record, so the proposer may withdraw one that is not committed, and the other founders
 //! drop it when they learn that. A bootstrap that never completed thus follows corrected options.
 
-use super::plan::{self, Outcome, is_legacy, waiting};
+use super::plan::{self, Outcome, waiting};
 use super::seeds::{Seed, distinct};
 use super::{Bootstrap, REQUEST_TIMEOUT, is_permanent};
 use crate::cluster::wire::{Hello, kind};
@@ -26,8 +26,6 @@ const ROUND: Duration = Duration::from_millis(100);
 const RESOLVE_EVERY: u32 = 10;
 /// Rounds between two log lines that say what the peer waits for.
 const REPORT_EVERY: u32 = 50;
-/// The default partition count of release 0.1.0, whose founders refuse any count but their own.
-const LEGACY_PARTITIONS: u32 = 64;
 
 /// How far the bootstrap has come.
 #[derive(Debug, Default)]
@@ -143,11 +141,7 @@ impl Bootstrap {
         };
         self.withdraw(|held| self.is_own(held)).await?;
         plan::requested_partitions(&founders)?;
-        let error = waiting(format!("{} has not created the grid yet; its log says why", proposer.address));
-        Err(match founders.iter().any(is_legacy) {
-            true => error.remedy("founders of an earlier version need identical seed lists that include themselves"),
-            false => error,
-        })
+        Err(waiting(format!("{} has not created the grid yet; its log says why", proposer.address)))
     }
 
     fn is_own(&self, record: &BootstrapRecord) -> bool {
@@ -202,22 +196,12 @@ impl Bootstrap {
             _ => Ok(identity.record.take().is_some()),
         })
         .await?;
-        const UPGRADE_ALL: &str = "upgrade and start all members";
         let mut refusal = waiting("no seed has a grid");
         // One seed may be cut off from the meta group while another is not.
         for seed in grids.first().into_iter().flatten() {
             match self.request_join(&seed.address, None).await {
                 Ok(welcome) => return self.persist_join(welcome).await,
-                // An earlier release takes the unknown kind of request for one that only members may send.
-                Err(error) if error.code == Code::ForeignGrid && self.directory.is_without_data() => {
-                    let what = format!("{} runs a release that cannot admit a peer without data", seed.address);
-                    refusal = waiting(what).remedy(UPGRADE_ALL);
-                }
                 Err(error) if is_permanent(&error) => return Err(error),
-                Err(error) if error.code == Code::ProtocolMismatch && self.directory.is_without_data() => {
-                    let what = format!("{} cannot admit a peer without data ({})", seed.address, error.what);
-                    refusal = waiting(what).remedy(UPGRADE_ALL);
-                }
                 Err(error) => refusal = waiting(format!("{} could not admit this peer ({})", seed.address, error.what)),
             }
         }
@@ -231,7 +215,7 @@ impl Bootstrap {
         let places = |record: &BootstrapRecord| {
             record.founders.iter().map(|founder| (founder.node, founder.address.clone())).collect::<BTreeSet<_>>()
         };
-        // Founders of release 0.1.0 never drop a record, so one that still fits is kept.
+        // Other founders may have acknowledged the held record, so it is kept if it still fits.
         let fits = |held: &BootstrapRecord| {
             let partitions = requested.unwrap_or(held.partitions);
             places(held) == places(&wanted)
@@ -280,15 +264,10 @@ impl Bootstrap {
             if identity.record.as_ref() == Some(&record) {
                 return Ok(false);
             }
-            let founders = self.progress().founders.clone();
-            let proposer = record.founders.first().map(|founder| founder.node);
-            // A proposer of release 0.1.0 cannot withdraw, so this peer's own proposal gives way.
-            let gives_way = founders.iter().any(|peer| Some(peer.node) == proposer && is_legacy(peer));
-            if let Some(held) = &identity.record
-                && (identity.founded || !self.is_own(held) || !gives_way)
-            {
+            if let Some(held) = &identity.record {
                 return Err(waiting(format!("it has acknowledged the record of grid {}", held.grid)));
             }
+            let founders = self.progress().founders.clone();
             self.check_record(&record, &founders)?;
             identity.record = Some(record);
             Ok(true)
@@ -324,13 +303,11 @@ impl Bootstrap {
             zone: hello.zone.clone(),
             weight: hello.weight,
         };
-        let default =
-            if founders.iter().any(is_legacy) { LEGACY_PARTITIONS } else { count_for_peers(founders.len() as u32) };
         BootstrapRecord {
             grid: GridId((u128::from(self.random.next_u64()) << 64) | u128::from(self.random.next_u64())),
             founders: founders.iter().map(founder).collect(),
             founder_list: founder_list(&self.settings.seeds).to_vec(),
-            partitions: requested.unwrap_or(default),
+            partitions: requested.unwrap_or_else(|| count_for_peers(founders.len() as u32)),
             replicas: self.settings.replicas,
             created_ms: self.clock.unix_ms(),
         }

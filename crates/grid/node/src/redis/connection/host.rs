@@ -214,10 +214,6 @@ impl Host for Connection {
         self.run(units, false).await
     }
 
-    async fn spans_slots(&mut self, enable: bool) -> bool {
-        self.server.spans_slots(enable).await
-    }
-
     async fn execute_in_order(&mut self, units: Vec<Unit>) -> Vec<Answer> {
         self.run(units, true).await
     }

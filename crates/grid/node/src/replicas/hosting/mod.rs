@@ -332,9 +332,8 @@ impl Hosting {
         Ok(())
     }
 
-    /// Drives the unparked replicas from one shared tick. `is_upgraded` tells whether all members know short promises.
-    /// Runs until the future is dropped.
-    pub async fn run_ticks(&self, mut is_upgraded: impl FnMut() -> bool) {
+    /// Drives the unparked replicas from one shared tick. Runs until the future is dropped.
+    pub async fn run_ticks(&self) {
         let mut pause = TICK_INTERVAL;
         // A simulation must not depend on the machine's load.
         let mut probe = (!self.parts.ports.threads.inline()).then(RunQueueProbe::open).flatten();
@@ -346,10 +345,7 @@ impl Hosting {
             let awake = self.awake();
             let all_parked = awake.iter().all(|(group, _)| *group == GroupId::META);
             pause = if all_parked { IDLE_TICK } else { TICK_INTERVAL };
-            let is_short = !all_parked
-                && awake.len() <= FEW_AWAKE
-                && self.parts.transport.longest_round_trip() < NEAR
-                && is_upgraded();
+            let is_short = !all_parked && awake.len() <= FEW_AWAKE && self.parts.transport.longest_round_trip() < NEAR;
             for (group, hosted) in &awake {
                 hosted.group.set_short_promise(is_short && *group != GroupId::META);
                 hosted.group.pulse();

@@ -2,8 +2,9 @@
 //! has seen. So a peer that counted a vote never gets a second one from a copy that has forgotten the first.
 
 use super::history::Sighting;
-use super::witness::{self, REQUEST_TIMEOUT};
+use super::witness::{REQUEST_TIMEOUT, Seen};
 use crate::cluster::directory::Directory;
+use crate::cluster::wire::{self, kind};
 use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
@@ -76,8 +77,8 @@ impl Gate {
     /// Asks `node` what it has seen of this peer, and judges the answer.
     pub(super) async fn ask(&self, node: NodeId) -> Result<()> {
         let call =
-            |kind, payload| self.transport.call(node, Lane::Control, GroupId::META, kind, payload, REQUEST_TIMEOUT);
-        let seen = witness::ask(self.directory.me(), call).await?;
+            self.transport.call(node, Lane::Control, GroupId::META, kind::WITNESS, Bytes::new(), REQUEST_TIMEOUT);
+        let seen: Seen = wire::decode(&call.await?)?;
         self.judge(seen.sightings)?;
         self.confirmed.write().unwrap_or_else(PoisonError::into_inner).insert(node);
         Ok(())

@@ -1,18 +1,17 @@
 //! Asks other peers what they have seen of this one, and answers that question.
 
 use super::history::Sighting;
-use crate::cluster::directory::{Directory, META_MAP};
+use crate::cluster::directory::Directory;
 use crate::cluster::identity::Identity;
 use crate::cluster::ports::Ports;
 use crate::cluster::wire;
-use crate::cluster::wire::{Forward, kind};
+use crate::cluster::wire::kind;
 use crate::lifecycle::settings::NodeSettings;
 use crate::replicas::hosting::Hosting;
 use bytes::Bytes;
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::types::{AckLevel, GroupId, Incarnation, NodeId, Op, ReadLevel, Reply, ReplyBody, Request};
-use keystead_meta::{MemberRow, MetaKey, Row};
+use keystead_base::types::{GroupId, Incarnation, NodeId};
 use keystead_net::peer::{AddressBook, Lane, PeerTransport};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -23,8 +22,6 @@ use std::time::Duration;
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a peer that has just started may take to load its metadata before it answers without.
 const LOAD_METADATA: Duration = Duration::from_millis(200);
-/// Timeout of the read that stands in for the question at a peer of release 0.1.0.
-const READ_ROW: Duration = Duration::from_millis(300);
 
 /// A peer's record of the requesting peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,39 +50,6 @@ pub(crate) async fn inventory(hosting: &Hosting, node: NodeId) -> Result<Seen> {
     sightings.extend(view.member(node).map(|row| (row.incarnation, 0)));
     let members = view.members.keys().filter(|member| **member == node || directory.is_alive(**member));
     Ok(Seen { sightings, addresses: members.filter_map(|member| directory.address_of(*member)).collect() })
-}
-
-/// Asks one peer through `call`, which sends a frame of a kind with a payload.
-pub(super) async fn ask<F>(me: NodeId, call: impl Fn(u8, Bytes) -> F) -> Result<Seen>
-where
-    F: Future<Output = Result<Bytes>>,
-{
-    match call(kind::WITNESS, Bytes::new()).await {
-        // Release 0.1.0 does not know the question, but it can read this peer's member row.
-        Err(error) if error.code == Code::ProtocolMismatch => {
-            let row = call(kind::FORWARD_READ, wire::encode(&read_of_member_row(me))?).await;
-            Ok(row.ok().and_then(|reply| seen_in_row(&reply)).unwrap_or_default())
-        }
-        answer => wire::decode(&answer?),
-    }
-}
-
-fn read_of_member_row(node: NodeId) -> Forward {
-    let request = Request {
-        affinity: Some(Bytes::new()),
-        op: Op::Get { map: META_MAP.to_owned(), key: MetaKey::Member(node).to_string().into() },
-        read: ReadLevel::Linearizable,
-        ack: AckLevel::MajorityFsync,
-        stamp: None,
-        deadline_ms: READ_ROW.as_millis() as u32,
-    };
-    Forward { request, hops: 0 }
-}
-
-fn seen_in_row(reply: &[u8]) -> Option<Seen> {
-    let ReplyBody::Entry(Some(stored)) = wire::decode::<Reply>(reply).ok()?.body else { return None };
-    let row = MemberRow::decode(&stored.value.data).ok()?;
-    Some(Seen { sightings: vec![(row.incarnation, 0)], addresses: vec![row.address] })
 }
 
 /// Records this start in `identity`, and fences the replicas if a peer has seen more than the directory contains.
@@ -165,8 +129,8 @@ async fn ask_address(transport: &PeerTransport, me: NodeId, address: &str) -> Re
                 .remedy("to add a peer, start it with an empty data directory; to move this one, stop it first"))
         }
         Ok(_) => {
-            let call = |kind, payload| async move { call(kind, payload).await.map(|(_, answer)| answer) };
-            Ok(ask(me, call).await.unwrap_or_default())
+            let answer = call(kind::WITNESS, Bytes::new()).await;
+            Ok(answer.and_then(|(_, seen)| wire::decode(&seen)).unwrap_or_default())
         }
         Err(_) => Ok(Seen::default()),
     }

@@ -3,7 +3,7 @@
 
 use super::Router;
 use crate::cluster::wire;
-use crate::cluster::wire::{TRACE_VERSION, TracedForward, kind};
+use crate::cluster::wire::{Forward, kind};
 use crate::replicas::hosting::Hosted;
 use crate::routing::availability;
 use crate::routing::availability::group_name;
@@ -235,12 +235,12 @@ impl Router {
         }
     }
 
-    /// Names the receiver in the span, and returns the span's context if the receiver knows that field.
+    /// Names the receiver in the span, and returns the span's context.
     fn trace_context(&self, node: NodeId, span: &Span) -> Option<String> {
         let context = traceparent(span)?;
         let view = self.directory.view();
         span.record("keystead.peer", view.member(node).map(|member| &*member.name));
-        view.has_version(node, TRACE_VERSION).then_some(context)
+        Some(context)
     }
 
     async fn forward(
@@ -257,7 +257,7 @@ impl Router {
         request.deadline_ms = time.as_millis() as u32;
         let reads_entries = request.op.is_read() && !matches!(request.op, keystead_base::types::Op::Repartition(_));
         let kind = if reads_entries && group != GroupId::META { kind::FORWARD_READ } else { kind::FORWARD };
-        let payload = wire::encode(&TracedForward { request, hops: 1, traceparent: self.trace_context(node, span) })?;
+        let payload = wire::encode(&Forward { request, hops: 1, traceparent: self.trace_context(node, span) })?;
         let transport = &self.hosting.parts.transport;
         // The transport extends the time on a slow link, but the request's deadline stands. On a fast link the slack
         // lets the transport name the cause.

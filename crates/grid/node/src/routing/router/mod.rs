@@ -322,7 +322,7 @@ impl Router {
     /// See the table of codes in `error`.
     pub async fn execute_forwarded(&self, group: GroupId, forward: Forward) -> Result<Reply> {
         let expires = Instant::now() + Duration::from_millis(u64::from(forward.request.deadline_ms));
-        let Forward { request, hops } = forward;
+        let Forward { request, hops, .. } = forward;
         if group == GroupId::META {
             return self.execute_in(group, request, Some(meta_map()), hops, expires).await;
         }

@@ -135,7 +135,7 @@ impl Spanning {
                     (count, missing, guessed) = (1, declared(&units[..1]), None);
                     continue;
                 }
-                Err(error) if matches!(error.code, Code::TooLarge | Code::ProtocolMismatch) => {
+                Err(error) if error.code == Code::TooLarge => {
                     return Ok(refusal(format!("{}; nothing was written", error_text(&error))));
                 }
                 Err(error) => return Err(error),

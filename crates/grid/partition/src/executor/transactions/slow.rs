@@ -45,10 +45,9 @@ impl Slow {
 }
 
 impl Run {
-    /// Whether a call may be detached, if its slots may be locked. Locks must not hold up a split or merge. And a script
-    /// that meets one needs a transaction, which an older member prevents.
+    /// Whether a call may be detached, if its slots may be locked. Locks must not hold up a split or merge.
     pub(in crate::executor) fn may_detach(&self) -> bool {
-        self.transactions.slow.jobs.len() < MAX_SLOW && !self.is_draining() && !self.maps.has_older_member()
+        self.transactions.slow.jobs.len() < MAX_SLOW && !self.is_draining()
     }
 
     /// Locks a running call's slots, and ends the turn so that the commands before it are committed.

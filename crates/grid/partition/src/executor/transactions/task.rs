@@ -60,10 +60,6 @@ impl SlotView for Slots {
         self.view.descriptor(map)
     }
 
-    fn active_version(&self) -> u32 {
-        self.view.active_version()
-    }
-
     fn scan(&self, slot: Slot, map: &str, prefix: &[u8], limit: usize) -> Result<Vec<(Bytes, StoredValue)>> {
         self.view.scan(slot, map, prefix, limit)
     }

@@ -2,8 +2,9 @@
 //!
 //! The first flush of a tree makes it the replica's state, and the backend's checkpoint is removed after that.
 
-use super::super::checkpoint::{FuzzyScan, Position, decode_meta, encode_meta, index_of};
+use super::super::checkpoint::{FuzzyScan, Position, encode_meta};
 use super::super::memory::{MAX_STALL, Memory};
+use super::super::migrate::has_newer_checkpoint;
 use super::super::replica::ReplicaState;
 use super::super::{State, StateBuilder};
 use super::KEPT;
@@ -33,10 +34,7 @@ impl Stored {
         let Some((tree, summary)) = Tree::open(store, key)? else { return Ok(None) };
         let summary = Summary::decode(&summary)?;
         let position = summary.position()?;
-        // A checkpoint is newer only if an earlier release has rebuilt the replica from its log.
-        if let Ok(Some(meta)) = backend.load(key, &mut |_, _| {})
-            && index_of(&decode_meta(&meta)?.applied) > index_of(&position.applied)
-        {
+        if has_newer_checkpoint(key, backend, &position)? {
             return store.remove(key).map(|()| None);
         }
         backend.remove(key)?;

@@ -327,11 +327,8 @@ async fn a_damaged_block_stops_the_replica_and_its_restart() {
 async fn only_a_peer_that_would_install_on_disk_asks_for_files() {
     let mut harness = Harness::new().await;
     let roomy = MemoryLimit::from(Some(64 << 20));
-    for (limit, are_held, rows) in
-        [(roomy, false, Some(100_000..200_000)), (roomy, true, None), (None.into(), false, None)]
-    {
+    for (limit, rows) in [(roomy, Some(100_000..200_000)), (None.into(), None)] {
         harness.restart(limit).await;
-        harness.state.memory().hold_spills(are_held);
         let least = ReplicaMachine(harness.state.clone()).takes_files_from();
         assert!(
             least.zip(rows.clone()).map_or(least.is_none() && rows.is_none(), |(it, rows)| rows.contains(&it)),
@@ -352,10 +349,10 @@ async fn a_forced_recovery_stays_on_disk() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_an_earlier_release_wrote_afterwards_wins() {
+async fn a_checkpoint_that_is_newer_than_the_tree_wins() {
     let mut harness = large().await;
     harness.state.close().await;
-    // Such a release does not see the tree, and replays the log.
+    // Without a store the replica does not see the tree, and replays the log.
     harness.state =
         ReplicaState::load(KEY, harness.backend.clone(), Arc::new(SystemThreads), Memory::new(None)).unwrap();
     harness.write([(row(3), Some(entry(0, 1)))]).await.unwrap();

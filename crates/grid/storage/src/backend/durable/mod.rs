@@ -53,7 +53,7 @@ impl DurableBackend {
     }
 
     /// Replaces a replica's checkpoint with the one in `source`, including how far its rows are ahead.
-    pub(super) fn import(&self, key: ReplicaKey, source: &dyn StateBackend) -> Result<()> {
+    pub(crate) fn import(&self, key: ReplicaKey, source: &dyn StateBackend) -> Result<()> {
         self.files.write(key, Span { first: 0, last: self.files.next(key)? }, |mut writer| {
             let mut written = Ok(());
             let meta = source.load(key, &mut |row, value| {

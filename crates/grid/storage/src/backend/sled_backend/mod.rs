@@ -2,7 +2,7 @@
 //!
 //! Data flushed by sled survives a process crash, but not a power loss. A node therefore uses sled only for the
 //! index of a [`DurableBackend`](super::DurableBackend), and to read directories in which it was the only copy (see
-//! `directory`).
+//! `migrate`).
 //!
 //! The backend stores incremental or full checkpoints. It never flushes between checkpoints, does not run in the
 //! simulator (sled does its own I/O), and holds at most one chunk of rows in memory.
@@ -50,7 +50,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Checkpoints in a sled database. They do not survive a power loss; see [`DurableBackend`](super::DurableBackend).
 pub struct SledBackend {
-    db: Db,
+    pub(crate) db: Db,
     catalogue: Tree,
     config: SledConfig,
     /// Open trees by replica, cached because opening one takes several lookups.

@@ -23,7 +23,7 @@ impl Setting {
 /// A switch is 0 for off and 1 for on.
 #[derive(Default)]
 pub(super) struct Settings {
-    /// Whether a sparse array becomes an object. Redis refuses it by default, but release 0.1.1 did not.
+    /// Whether a sparse array becomes an object. Unlike in Redis, it does by default.
     converts_sparse: Setting,
     /// An array is sparse if its greatest index exceeds `safe_length`, and its number of values times this ratio.
     sparse_ratio: Setting,

@@ -1,7 +1,7 @@
-//! The `_metadata` file: `KSSP` | version (1) | MessagePack with field names | XXH3 of all before (8, big-endian).
+//! The `_metadata` file: `KSSP` | version (1 byte) | MessagePack with field names | XXH3 of all before (8, big-endian).
 //!
-//! Parts are in the order of their slots. Senders and receivers are [numbers of shards](crate::engine::Shards). In
-//! version 1 a part's number is its index. Version 2 is written only if it is not; its stages' positions then name it.
+//! Parts are in the order of their slots. Senders and receivers are [numbers of shards](crate::engine::Shards). A
+//! part's number is named by its stages' positions. Version 1 has the same layout, and there the number is the index.
 
 use super::damaged;
 use super::data::Item;
@@ -220,8 +220,7 @@ impl Part {
 impl Metadata {
     /// The file's bytes.
     pub fn encode(&self) -> Result<Bytes> {
-        let is_renumbered = (0..self.parts.len() as u32).any(|part| self.shard_of(part) != part);
-        let mut out = [MAGIC, &[if is_renumbered { VERSION } else { 1 }]].concat();
+        let mut out = [MAGIC, &[VERSION]].concat();
         rmp_serde::encode::write_named(&mut out, self)?;
         out.extend(xxh3_64(&out).to_be_bytes());
         Ok(out.into())

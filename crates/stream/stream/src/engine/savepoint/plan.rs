@@ -90,12 +90,6 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Whether the dataflow's mapper decided, so that a release without mappers would restore it wrongly.
-    #[doc(hidden)]
-    pub fn is_mapped(&self) -> bool {
-        self.is_mapped
-    }
-
     /// Whether a node of the dataflow continues a saved one.
     #[doc(hidden)]
     pub fn continues(&self, node: usize) -> bool {

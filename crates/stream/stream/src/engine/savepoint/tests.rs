@@ -113,8 +113,11 @@ fn metadata_has_golden_bytes_and_any_damage_is_noticed() {
     let seen = vec![engine::Seen { port: 0, marks: vec![1] }];
     saved.metadata.parts[0].positions.push(Position { seen, checkpoint: Some("c".into()), ..Position::start(0, 0) });
     saved.metadata.parts[0].channels.push(Channel { edge: 1, sender: 0, receiver: 0, end: 2 });
-    let golden = include_bytes!("metadata-v1.bin");
-    assert_eq!(saved.metadata.encode().expect("encodes")[..], golden[..]);
+    let first_version = include_bytes!("metadata-v1.bin");
+    assert_eq!(Metadata::decode(first_version), Ok(saved.metadata.clone()));
+    let golden = &saved.metadata.encode().expect("encodes")[..];
+    let body = 5..first_version.len() - 8;
+    assert_eq!((&golden[..5], &golden[body.clone()]), (&b"KSSP\x02"[..], &first_version[body]));
     assert_eq!(Metadata::decode(golden), Ok(saved.metadata.clone()));
     for at in 0..golden.len() {
         let mut flipped = golden.to_vec();

@@ -95,19 +95,6 @@ fn a_peer_that_only_names_the_founders_never_becomes_one() {
 }
 
 #[test]
-fn peers_of_the_release_are_founders_only_as_listed_and_count_as_possible_rivals() {
-    let legacy = |node| seed(Hello { bootstrap: None, ..hello(node, &[]) });
-    let me = hello(2, &[3, 2, 1]);
-    let founders = choose_founders(&me, &[legacy(3), seed(me.clone()), legacy(1)]).expect("chosen");
-    assert_eq!(Vec::from_iter(founders.iter().map(|peer| peer.node.0)), [3, 2, 1]);
-
-    let all = [1, 2, 3, 4, 5, 6];
-    let seeds = all.map(|node| if node <= 3 { seed(hello(node, &all)) } else { legacy(node) });
-    let refused = choose_founders(&hello(1, &all), &seeds).expect_err("4 to 6 may create their own grid");
-    assert!(refused.what.contains("earlier version"), "{refused}");
-}
-
-#[test]
 fn an_acknowledged_record_is_dropped_only_if_its_grid_cannot_have_served() {
     let founder = |node: u64| {
         let Hello { node, name, address, zone, weight, .. } = hello(node, &[]);
@@ -122,7 +109,6 @@ fn an_acknowledged_record_is_dropped_only_if_its_grid_cannot_have_served() {
     let proposing = |bootstrap| Some(Hello { bootstrap, ..hello(1, &[]) });
     for (case, proposer, third, all_seeds_answer, expected) in [
         ("still proposed", proposing(pending), idle(3), true, None),
-        ("the release never withdraws", proposing(None), idle(3), true, None),
         ("withdrawn", idle(1), None, false, Some(Outcome::Abandoned)),
         ("the proposer is down", None, idle(3), false, None),
         ("the proposer is no seed any more", None, idle(3), true, Some(Outcome::Abandoned)),

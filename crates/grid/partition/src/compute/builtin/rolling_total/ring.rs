@@ -5,8 +5,8 @@
 //! | single | index, 5 digits | 1 | `[bucket, amount]` |
 //! | page | `p`, index / 64, 4 digits | 2 | `[step, amount, step, amount, ...]` |
 //!
-//! In a page the buckets ascend; a step is the wrapping difference to the bucket before, or to 0. Release 0.1.0 reads
-//! only singles, so pages wait for format version 2. The first write to a page takes over its singles.
+//! In a page the buckets ascend; a step is the wrapping difference to the bucket before, or to 0. Expiry and eviction
+//! go by entry, so a map that has them gets singles. In any other map, the first write to a page takes over its singles.
 
 use super::Input;
 use crate::compute::TaskContext;
@@ -20,10 +20,6 @@ const SINGLE_SCHEMA: u32 = 1;
 const PAGE_SCHEMA: u32 = 2;
 /// Ring indexes that share a page. Part of the format.
 const PAGE_INDEXES: i64 = 64;
-/// The grid's active version from which pages may be written.
-const PAGES_VERSION: u32 = 2;
-/// A ring of this many singles asks for that version. Smaller ones are cheap and no reason to shut older peers out.
-const SLOW_SINGLES: usize = 8;
 
 /// One key's window as it is stored.
 pub(super) struct Ring<'a> {
@@ -62,9 +58,8 @@ impl<'a> Ring<'a> {
         let (map, size) = (&self.event.map, i64::from(self.event.buckets));
         let index = bucket.rem_euclid(size);
         let page = index / PAGE_INDEXES;
-        // A page may exist although this peer has not heard of the new version yet.
         let has_pages = self.singles.len() < self.buckets.len();
-        if !has_pages && !self.may_start_pages(context) {
+        if !has_pages && self.needs_singles(context) {
             append(&mut self.prefix, format_args!("{index:05}"));
             return Ok(context.put_value(map, &self.prefix, encode(SINGLE_SCHEMA, &(bucket, amount))?)?);
         }
@@ -82,19 +77,8 @@ impl<'a> Ring<'a> {
         Ok(context.put_value(map, &self.prefix, encode_page(self.buckets)?)?)
     }
 
-    fn may_start_pages(&self, context: &TaskContext<'_>) -> bool {
-        let view = context.view();
-        let is_active = view.active_version() >= PAGES_VERSION;
-        if !is_active && self.singles.len() < SLOW_SINGLES {
-            return false;
-        }
-        // Expiry and eviction go by entry, so a map that has them keeps one bucket in each.
-        let is_plain =
-            view.descriptor(&self.event.map).is_none_or(|map| map.options.ttl_ms == 0 && !map.options.is_limited());
-        if is_plain && !is_active {
-            view.request_newest_version();
-        }
-        is_plain && is_active
+    fn needs_singles(&self, context: &TaskContext<'_>) -> bool {
+        context.descriptor(&self.event.map).is_some_and(|map| map.options.ttl_ms != 0 || map.options.is_limited())
     }
 }
 

@@ -23,8 +23,15 @@ impl Bench {
         Bench { view: FakeView::with_maps(&[MAP]), registry, counters: Counters::default() }
     }
 
-    fn set_version(&self, version: u32) {
-        self.view.version.store(version, Ordering::Relaxed);
+    /// With maps whose entries expire, so that each bucket is an entry.
+    fn expiring() -> Self {
+        let bench = Bench::new();
+        bench.set_expiring(true);
+        bench
+    }
+
+    fn set_expiring(&self, has_ttl: bool) {
+        self.view.has_ttl.store(has_ttl, Ordering::Relaxed);
     }
 
     fn outcome(&self, key: impl AsRef<[u8]>, input: &Input) -> TaskOutcome {
@@ -52,7 +59,7 @@ fn event(time_s: i64, amount: i64, bucket_s: i64, buckets: u32) -> Input {
 
 #[test]
 fn an_event_writes_one_sub_window_and_reads_all() {
-    let bench = Bench::new();
+    let bench = Bench::expiring();
     for hour in 0..24 {
         assert_eq!(bench.total("k", &event(hour * 3600, 1, 3600, 24)), Ok(hour + 1));
     }
@@ -74,7 +81,7 @@ fn a_sub_window_has_golden_key_and_value() {
         ("a}b", "rt:o3:{20658}a}b:60:7:00003"),
     ];
     for (key, expected) in table {
-        let outcome = Bench::new().outcome(key, &event(3 * 60, 300, 60, 7));
+        let outcome = Bench::expiring().outcome(key, &event(3 * 60, 300, 60, 7));
         let [write] = &outcome.writes[..] else { panic!("{outcome:?}") };
         assert_eq!(String::from_utf8_lossy(&write.key), expected);
         let value = write.value.as_ref().expect("a value");
@@ -84,12 +91,11 @@ fn a_sub_window_has_golden_key_and_value() {
 }
 
 #[test]
-fn a_page_has_golden_bytes_and_takes_over_the_entries_of_release_0_1() {
+fn a_page_has_golden_bytes_and_takes_over_its_singles() {
     let bench = Bench::new();
     let single = |data: &'static [u8]| Value { codec: ValueCodec::Msgpack, schema: 1, data: data.into() };
     bench.view.put(MAP, "rt:p2:{c1}:60:100:00003", single(b"\x92\x03\x01"));
     bench.view.put(MAP, "rt:p2:{c1}:60:100:00070", single(b"\x92\x46\xcd\x01\x2c"));
-    bench.set_version(2);
     let outcome = bench.outcome("c1", &event(72 * 60, -5, 60, 100));
     assert_eq!(answer::<Output>(&outcome).total, 296);
     let [deleted, page] = &outcome.writes[..] else { panic!("{outcome:?}") };
@@ -101,14 +107,13 @@ fn a_page_has_golden_bytes_and_takes_over_the_entries_of_release_0_1() {
 }
 
 #[test]
-fn a_long_window_asks_for_the_new_version_and_then_reads_three_entries() {
-    let bench = Bench::new();
+fn a_long_window_of_singles_becomes_three_pages() {
+    let bench = Bench::expiring();
     for hour in 0..168 {
         assert_eq!(bench.total("k", &event(hour * 3600, 1, 3600, 168)), Ok(hour + 1));
-        assert_eq!(bench.view.version_requested.load(Ordering::Relaxed), hour >= 8);
     }
-    assert_eq!(bench.view.entries(MAP), 168, "older peers can read all of them");
-    bench.set_version(2);
+    assert_eq!(bench.view.entries(MAP), 168);
+    bench.set_expiring(false);
     for hour in 168..336 {
         assert_eq!(bench.total("k", &event(hour * 3600, 1, 3600, 168)), Ok(168));
     }
@@ -130,7 +135,6 @@ fn a_damaged_page_is_an_error() {
 #[test]
 fn a_page_holds_buckets_from_both_ends_of_the_number_range() {
     let bench = Bench::new();
-    bench.set_version(2);
     assert_eq!(bench.total("k", &event(i64::MIN, 1, 1, 7)), Ok(1));
     assert_eq!(bench.total("k", &event(i64::MAX, 2, 1, 7)), Ok(2));
     assert_eq!(bench.total("k", &event(i64::MAX, 3, 1, 7)), Ok(5));
@@ -221,7 +225,6 @@ impl Model {
 }
 
 proptest! {
-    /// The version goes back when leadership moves to a peer whose metadata lags.
     #[test]
     fn any_mix_of_formats_equals_the_model(
         events in proptest::collection::vec((-60i64..70, -100i64..100, 0u32..12), 1..150), buckets in 1u32..200
@@ -229,7 +232,7 @@ proptest! {
         let (bench, mut model, mut time_s) = (Bench::new(), Model::default(), -100);
         for (step, amount, chance) in events {
             time_s += step;
-            bench.set_version(if chance == 0 { 2 } else { 1 });
+            bench.set_expiring(chance != 0);
             let expected = model.event(time_s, amount, i64::from(buckets));
             prop_assert_eq!(bench.total("k", &event(time_s, amount, 1, buckets)), expected);
         }

@@ -29,7 +29,7 @@ impl PeerSecrets {
     pub(super) fn read(&self, name: &str) -> Result<String> {
         let unavailable = |cause: &str, remedy: &str| Error::new(ErrorKind::Unavailable, cause).with_remedy(remedy);
         let view = self.0.get().and_then(Weak::upgrade).map(|node| node.directory.view());
-        let value = match view.as_ref().map(|view| view.extensions.secrets.get(name)) {
+        let value = match view.as_ref().map(|view| view.secrets.get(name)) {
             Some(Some(Origin::Value(value))) => Ok(value.clone()),
             Some(Some(Origin::File(path))) => Secret::file(path).read(),
             Some(Some(Origin::Variable(variable))) => Secret::variable(variable).read(),

@@ -28,7 +28,7 @@ pub async fn change_pipeline(grid: &Grid, name: &str, change: impl Fn(&mut Pipel
     let meta = &grid.node().meta_store;
     meta.catch_up().await.unwrap();
     let changed = meta.change(|view| {
-        let present = view.extensions.pipelines.get(name).unwrap();
+        let present = view.pipelines.get(name).unwrap();
         let mut row = present.row.clone();
         change(&mut row);
         Ok(((), pipelines::replace(present, Some(&row))?))

@@ -92,7 +92,7 @@ async fn rows_from_before_a_split_of_shards_do_not_allow_the_next() {
     client.set_partitions(16).await.unwrap();
     let shards = |name| {
         let view = grid.node().directory.view();
-        view.extensions.pipelines.get(name).map(|it| (it.row.shards, it.row.splitting_to)).unwrap()
+        view.pipelines.get(name).map(|it| (it.row.shards, it.row.splitting_to)).unwrap()
     };
     until("the other pipeline's split", async || shards("other") == (Some(48), None)).await;
     assert_eq!(shards("behind"), (Some(24), None));

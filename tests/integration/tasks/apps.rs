@@ -44,6 +44,6 @@ async fn a_leader_with_old_metadata_does_not_refuse_a_new_task() {
     freeze_views(vec!["n1"]);
     // The write commits, and then times out waiting for the local copy.
     assert_eq!(register(&grid, "debit").await.unwrap_err().code, Code::NotReady);
-    assert!(grid.node().directory.view().extensions.apps.get("bank").is_none());
+    assert!(grid.node().directory.view().apps.get("bank").is_none());
     assert_ne!(client.task("debit", "k", json("1")).await.unwrap_err().code, Code::NoSuchTask);
 }

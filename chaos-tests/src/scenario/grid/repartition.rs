@@ -62,7 +62,7 @@ pub(super) fn start(
         let unfinished = state.err().filter(|state| !(may_wait && state.contains("too few peers")));
         records.violations.borrow_mut().extend(unfinished.map(|what| Violation { check: "repartitioning ends", what }));
         tally::operations("splits and merges", committed() as usize);
-        let of_shards = |view: &MetaView| view.extensions.pipelines.all().map(|it| it.row.former_shards.len()).sum();
+        let of_shards = |view: &MetaView| view.pipelines.all().map(|it| it.row.former_shards.len()).sum();
         tally::operations("splits of shards", survey::facts(&records).map_or(0, |view| of_shards(&view)));
     });
 }

@@ -168,7 +168,7 @@ impl Apps {
 
 /// Replaces, creates or deletes an app. No changes if it is `new` already.
 pub fn replace(view: &MetaView, name: &str, new: Option<App>) -> Result<Vec<RowChange>> {
-    let apps = &view.extensions.apps;
+    let apps = &view.apps;
     if apps.get(name) == new.as_ref() {
         return Ok(Vec::new());
     }
@@ -218,9 +218,9 @@ mod tests {
         let mut app = App::default();
         app.deploy(file(7)).unwrap();
         let view = MetaView::build([(KEY, 3, golden.as_bytes())]).unwrap();
-        assert_eq!(view.extensions.apps.get("a"), Some(&app));
+        assert_eq!(view.apps.get("a"), Some(&app));
         assert_eq!(replace(&view, "b", Some(app)).unwrap_err().code, Code::InvalidName);
-        assert_eq!(view.extensions.apps.0.unwrap().row.encode().unwrap(), golden);
+        assert_eq!(view.apps.0.unwrap().row.encode().unwrap(), golden);
     }
 
     #[test]
@@ -232,14 +232,14 @@ mod tests {
             r#""versions":[]}}}"#
         );
         let view = MetaView::build([(KEY, 3, golden.as_bytes())]).unwrap();
-        let function = view.extensions.apps.function("f").unwrap().1;
+        let function = view.apps.function("f").unwrap().1;
         assert_eq!((function.concurrency, &*function.parameters[0].1), (4, "INT"));
         for (app, name) in [("b", "f"), ("b", "g"), ("a", "g")] {
-            let mut changed = view.extensions.apps.get(app).cloned().unwrap_or_default();
+            let mut changed = view.apps.get(app).cloned().unwrap_or_default();
             changed.functions.insert(name.to_owned(), function.clone());
             assert_eq!(replace(&view, app, Some(changed)).unwrap_err().code, Code::InvalidName);
         }
-        assert_eq!(view.extensions.apps.0.unwrap().row.encode().unwrap(), golden);
+        assert_eq!(view.apps.0.unwrap().row.encode().unwrap(), golden);
     }
 
     #[test]

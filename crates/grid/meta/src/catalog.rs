@@ -87,7 +87,7 @@ mod changes {
 
     /// Replaces, creates or deletes a definition that is still `old`. No changes if it is `new` already.
     pub fn replace(view: &MetaView, name: &str, old: Option<&str>, new: Option<&str>) -> Result<Vec<RowChange>> {
-        let catalog = &view.extensions.catalog;
+        let catalog = &view.catalog;
         let present = catalog.0.get(name);
         let definition = present.map(|present| present.row.definition.as_str());
         if definition == new {
@@ -117,6 +117,6 @@ mod tests {
             (ObjectRow { definition: "{}".to_owned(), extra: Extra::new() }, b"\x01{\"definition\":\"{}\"}");
         assert_eq!(&row.encode().expect("encodes")[..], golden);
         let view = crate::MetaView::build([("sql/a/b", 7, &golden[..])]).expect("decodes");
-        assert_eq!(view.extensions.catalog.0["a/b"], Versioned { revision: 7, row });
+        assert_eq!(view.catalog.0["a/b"], Versioned { revision: 7, row });
     }
 }

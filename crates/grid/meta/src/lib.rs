@@ -19,7 +19,6 @@ pub mod catalog;
 mod codec;
 mod desired;
 mod drops;
-mod extensions;
 #[cfg(test)]
 mod fuzz;
 mod keys;
@@ -43,7 +42,6 @@ mod voters;
 pub use bootstrap::{BootstrapPeer, BootstrapRecord, MAX_BOOTSTRAP_PEERS, founder_list};
 pub use codec::Row;
 pub use drops::{DroppedMap, drop_map, forgotten, swap_maps, to_drop};
-pub use extensions::Extensions;
 pub use keys::MetaKey;
 pub use members::{find_member, intend, removed};
 pub use moves::Avoided;

@@ -201,7 +201,7 @@ impl MetaView {
     pub(super) fn runs_pipelines(&self, member: &MemberRow, counts: impl Fn(NodeId) -> bool) -> bool {
         let can_run = |member: &MemberRow, kind: &String| Capabilities::of(member).pipelines.contains(kind);
         let others = || self.data_members().filter(|other| counts(other.node));
-        let mut unfinished = self.extensions.pipelines.all().filter(|each| each.row.state != PipelineState::Finished);
+        let mut unfinished = self.pipelines.all().filter(|each| each.row.state != PipelineState::Finished);
         unfinished.all(|each| can_run(member, &each.row.kind) || !others().any(|other| can_run(other, &each.row.kind)))
     }
 
@@ -222,7 +222,7 @@ pub(super) fn change<R: Row>(key: String, revision: Option<u64>, row: Option<&R>
 /// `ConditionFailed` when the name is taken; `Overloaded` at the limit.
 pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
     let name = &row.name;
-    if let Some(Versioned { row: present, .. }) = view.extensions.pipelines.get(name) {
+    if let Some(Versioned { row: present, .. }) = view.pipelines.get(name) {
         if (&present.kind, &present.arguments) == (&row.kind, &row.arguments) {
             return Ok(Vec::new());
         }
@@ -230,10 +230,10 @@ pub fn launch(view: &MetaView, row: &PipelineRow) -> Result<Vec<RowChange>> {
         let remedy = format!("choose another name, or run `keystead pipeline cancel {name}` first");
         return Err(Error::new(Code::ConditionFailed, what).remedy(remedy));
     }
-    let issuer = view.extensions.pipelines.ids.as_ref();
+    let issuer = view.pipelines.ids.as_ref();
     let mut ids = issuer.map(|ids| ids.row.clone()).unwrap_or_default();
     let first = ids.next;
-    let end = first.checked_add(row.ids.len() as u32).filter(|_| view.extensions.pipelines.rows.len() < MAX_PIPELINES);
+    let end = first.checked_add(row.ids.len() as u32).filter(|_| view.pipelines.rows.len() < MAX_PIPELINES);
     ids.next = end.ok_or_else(|| {
         Error::new(Code::Overloaded, format!("a grid holds at most {MAX_PIPELINES} pipelines"))
             .remedy("cancel pipelines that have finished")
@@ -254,7 +254,7 @@ pub fn replace(present: &Versioned<PipelineRow>, row: Option<&PipelineRow>) -> R
 
 /// Stores a pipeline under the name of `row`. That cancels the pipeline which has the name.
 pub fn rename(view: &MetaView, present: &Versioned<PipelineRow>, row: &PipelineRow) -> Result<Vec<RowChange>> {
-    let revision = view.extensions.pipelines.get(&row.name).map(|old| old.revision);
+    let revision = view.pipelines.get(&row.name).map(|old| old.revision);
     Ok([replace(present, None)?, vec![change(format!("{PREFIX}{}", row.name), revision, Some(row))?]].concat())
 }
 

@@ -95,7 +95,7 @@ pub fn preview(
     let (mut simulated, mut liveness) = (view.clone(), liveness.clone());
     // A preview ignores any pause.
     simulated.pause = None;
-    simulated.extensions.partitions.settle();
+    simulated.partitions.settle();
     // The planner skips a group that is still forming, as in a new grid, but would move it later.
     for group in view.placement.keys() {
         let change = formed(&simulated, *group)?;

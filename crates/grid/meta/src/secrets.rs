@@ -67,7 +67,7 @@ impl Secrets {
 
 /// Replaces, creates or deletes a secret, provided that it still `exists` or not. No changes if it is `new` already.
 pub fn replace(view: &MetaView, name: &str, exists: bool, new: Option<&Origin>) -> Result<Vec<RowChange>> {
-    let secrets = &view.extensions.secrets;
+    let secrets = &view.secrets;
     let present = secrets.0.get(name);
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
     if secrets.get(name) == new {
@@ -100,7 +100,7 @@ mod tests {
         ] {
             let golden = format!("\x01{golden}");
             let view = MetaView::build([("secret/s", 7, golden.as_bytes())]).unwrap();
-            let secrets = &view.extensions.secrets;
+            let secrets = &view.secrets;
             assert_eq!(secrets.get("s"), Some(&origin));
             assert_eq!(secrets.0["s"].row.encode().unwrap(), golden);
             let listed = serde_json::to_string(&secrets.without_values()).unwrap();

@@ -1,13 +1,17 @@
 //! A decoded view of all meta rows.
 
+use super::access::Users;
+use super::apps::Apps;
+use super::catalog::Catalog;
 use super::codec::Row;
-use super::extensions::Extensions;
 use super::keys::MetaKey;
-use super::partitions::Range;
+use super::partitions::{self, Range};
 use super::pause::PauseRow;
+use super::pipelines::Pipelines;
 use super::rows::{
     DroppedRow, GridRow, MapIdsRow, MapRow, MemberIntent, MemberRow, PlacementRow, RemovedRow, ReplicaIdsRow,
 };
+use super::secrets::Secrets;
 use crate::ring::RingNode;
 use keystead_base::error::Result;
 use keystead_base::types::{GroupId, MapDescriptor, MapId, NodeId, PartitionId, ReplicaId, Slot};
@@ -45,8 +49,13 @@ pub struct MetaView {
     pub map_ids: Option<Versioned<MapIdsRow>>,
     /// Present while movement is paused.
     pub pause: Option<Versioned<PauseRow>>,
-    /// The pipelines, the SQL catalogue and the users.
-    pub extensions: Extensions,
+    pub pipelines: Pipelines,
+    /// The tables and views of SQL.
+    pub catalog: Catalog,
+    pub apps: Apps,
+    pub secrets: Secrets,
+    pub(super) users: Users,
+    pub(super) partitions: partitions::Table,
 }
 
 impl MetaView {
@@ -73,7 +82,7 @@ impl MetaView {
     /// `CorruptRow`, naming the row; the view is then unchanged.
     pub fn set(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
         match MetaKey::parse(key) {
-            None => self.extensions.set(key, revision, bytes)?,
+            None => self.set_in_part(key, revision, bytes)?,
             Some(MetaKey::Grid) => self.grid = read(key, revision, bytes)?,
             Some(MetaKey::ReplicaIds) => self.replica_ids = read(key, revision, bytes)?,
             Some(MetaKey::MapIds) => self.map_ids = read(key, revision, bytes)?,
@@ -86,6 +95,16 @@ impl MetaView {
         }
         self.version = self.version.max(revision);
         Ok(())
+    }
+
+    /// Applies a row without a [`MetaKey`] to the part that knows its key, if one does.
+    fn set_in_part(&mut self, key: &str, revision: u64, bytes: Option<&[u8]>) -> Result<()> {
+        self.pipelines.set(key, revision, bytes)?;
+        self.partitions.set(key, revision, bytes)?;
+        self.apps.set(key, revision, bytes)?;
+        self.secrets.set(key, revision, bytes)?;
+        self.users.set(key, revision, bytes);
+        self.catalog.set(key, revision, bytes)
     }
 
     /// The number of partitions; 0 before bootstrap.

@@ -43,7 +43,7 @@ impl Hub {
     /// How many rows an asynchronous function works on at a time; 0 for any other.
     pub fn concurrency(&self, function: &str) -> u32 {
         let view = self.node().ok().map(|node| node.directory.view());
-        view.and_then(|view| Some(view.extensions.apps.function(function)?.1.concurrency)).unwrap_or(0)
+        view.and_then(|view| Some(view.apps.function(function)?.1.concurrency)).unwrap_or(0)
     }
 
     /// Blocks until the reply, for as long as `is_awaited` says so. The message of each of its failures is complete.
@@ -74,7 +74,7 @@ impl Hub {
         is_awaited: &dyn Fn() -> bool,
     ) -> Result<v1::FunctionReply> {
         let (name, view) = (&wanted.name, self.node()?.directory.view());
-        let Some((app, _)) = view.extensions.apps.function(name) else {
+        let Some((app, _)) = view.apps.function(name) else {
             *self.orphan.lock() = Some((name.clone(), Instant::now()));
             return Err(Error::new(Code::NotReady, format!("no worker: no app has the function {name}"))
                 .remedy("deploy its app, or roll that back"));

@@ -88,7 +88,7 @@ impl Hub {
             return app.clone();
         }
         if let Ok(view) = self.node().map(|node| node.directory.view()) {
-            apps.retain(|name, app| view.extensions.apps.get(name).is_some() || Arc::strong_count(app) > 1);
+            apps.retain(|name, app| view.apps.get(name).is_some() || Arc::strong_count(app) > 1);
         }
         apps.entry(name.to_owned()).or_default().clone()
     }
@@ -108,7 +108,7 @@ impl Hub {
     /// The error of a call for which an app has no worker here.
     pub(crate) fn no_worker(&self, name: &str, needed: String) -> Error {
         self.local(name).note_miss(needed);
-        let info = |node: Arc<Node>| Some(self.info(&node, name, node.directory.view().extensions.apps.get(name)?));
+        let info = |node: Arc<Node>| Some(self.info(&node, name, node.directory.view().apps.get(name)?));
         let WorkerInfo { peer, problem, .. } = self.node().ok().and_then(info).unwrap_or_default();
         let why = if problem.is_empty() { "it has not connected yet" } else { &problem };
         unavailable(format!("app {name} has no worker on peer {peer}: {why}"))
@@ -121,30 +121,29 @@ impl Hub {
             ..self.info(&node, name, app)
         };
         let (view, orphan) = (node.directory.view(), self.orphan.lock().clone());
-        let orphan = orphan
-            .filter(|(name, at)| at.elapsed() < MISS_REPORTED_FOR && view.extensions.apps.function(name).is_none());
+        let orphan = orphan.filter(|(name, at)| at.elapsed() < MISS_REPORTED_FOR && view.apps.function(name).is_none());
         let orphan = orphan.map(|(name, _)| WorkerInfo {
             app: format!("of function {name}"),
             problem: "the function was called, but no app has it any more".to_owned(),
             ..WorkerInfo::default()
         });
-        view.extensions.apps.all().map(info).chain(orphan).collect()
+        view.apps.all().map(info).chain(orphan).collect()
     }
 }
 
 impl ExternalTasks for Hub {
     fn has(&self, task: &str) -> bool {
-        self.node().is_ok_and(|node| node.directory.view().extensions.apps.owner(task).is_some())
+        self.node().is_ok_and(|node| node.directory.view().apps.owner(task).is_some())
     }
 
     fn names(&self) -> Vec<String> {
         let Ok(view) = self.node().map(|node| node.directory.view()) else { return Vec::new() };
-        view.extensions.apps.all().flat_map(|(_, app)| app.tasks.iter().cloned()).collect()
+        view.apps.all().flat_map(|(_, app)| app.tasks.iter().cloned()).collect()
     }
 
     fn run(&self, context: &mut TaskContext<'_>, call: &TaskCall) -> Handled<TaskPayload> {
         let view = self.node()?.directory.view();
-        let owner = view.extensions.apps.owner(&call.name);
+        let owner = view.apps.owner(&call.name);
         let name = owner.ok_or_else(|| Error::new(Code::NoSuchTask, "the task's app has been removed"))?;
         let local = self.local(name);
         let link = local.worker_for(|link| link.tasks.contains(&call.name));

@@ -96,7 +96,7 @@ impl Hub {
         let node = self.node().ok().filter(|_| is_stateless)?;
         let view = node.directory.view();
         view.member(node.directory.me()).filter(|me| me.holds_data())?;
-        let (app, declared) = view.extensions.apps.function(&wanted.name)?;
+        let (app, declared) = view.apps.function(&wanted.name)?;
         let peers = Some(self.remotes.candidates(&node, app)).filter(|peers| !peers.is_empty())?;
         let insists = self.worker_of(app, wanted).is_none();
         let request = Bytes::from(Request { function: wanted.clone(), call: call.clone(), insists }.encode_to_vec());
@@ -123,7 +123,7 @@ impl Hub {
     async fn answer(self: Arc<Self>, request: Bytes) -> Result<Bytes> {
         let Request { function, call, insists } = Request::decode(request).map_err(malformed)?;
         let view = self.node()?.directory.view();
-        let worker = view.extensions.apps.function(&function.name).and_then(|(app, _)| self.worker_of(app, &function));
+        let worker = view.apps.function(&function.name).and_then(|(app, _)| self.worker_of(app, &function));
         let open = worker.and_then(|link| link.open_calls()).ok_or_else(|| Error::new(Code::NotReady, "no worker"))?;
         if open >= BUSY_AT && !insists {
             return Err(Error::new(Code::Overloaded, "the worker is busy"));

@@ -81,7 +81,7 @@ impl Session {
 
     /// The app after an edit.
     fn edited(&self, view: &MetaView, name: &str, edit: Edit<'_>) -> Result<Option<App>> {
-        let mut app = view.extensions.apps.get(name).cloned().unwrap_or_default();
+        let mut app = view.apps.get(name).cloned().unwrap_or_default();
         edit(&mut app).map_err(|error| error.at(format!("app {name}")))?;
         let is_reserved = |task: &str| ["keystead.", "keystead:"].iter().any(|prefix| task.starts_with(prefix));
         match app.tasks.iter().find(|task| self.hub.is_compiled(task) || is_reserved(task)) {
@@ -97,7 +97,7 @@ impl Session {
         self.node.meta_store.catch_up().await?;
         let former = Mutex::new(Vec::new());
         let plan = |view: &MetaView| {
-            former.lock().extend(view.extensions.apps.get(name).iter().flat_map(|app| app.versions.clone()));
+            former.lock().extend(view.apps.get(name).iter().flat_map(|app| app.versions.clone()));
             let app = self.edited(view, name, edit)?;
             Ok((app.clone().unwrap_or_default(), apps::replace(view, name, app)?))
         };
@@ -110,8 +110,7 @@ impl Session {
 
     async fn delete_unless_kept(&self, name: &str, version: &Version) {
         let is_same = |kept: &Version| (&kept.sha256, kept.deployed_ms) == (&version.sha256, version.deployed_ms);
-        let is_kept =
-            self.node.directory.view().extensions.apps.get(name).is_some_and(|app| app.versions.iter().any(is_same));
+        let is_kept = self.node.directory.view().apps.get(name).is_some_and(|app| app.versions.iter().any(is_same));
         if !is_kept && let Err(error) = files::delete(&self.node, name, version).await {
             tracing::warn!(app = name, %error, "an unused file stays in the grid");
         }
@@ -154,7 +153,7 @@ impl Session {
             // Keeps the hub from dropping the app while this worker serves it.
             let _local = local;
             let mut views = node.directory.watch_view();
-            let is_removed = |view: &Arc<MetaView>| view.extensions.apps.get(&name).is_none_or(|app| app.active != 0);
+            let is_removed = |view: &Arc<MetaView>| view.apps.get(&name).is_none_or(|app| app.active != 0);
             link.end(tokio::select! {
                 error = link.ended() => error,
                 error = node.access.revoked(&caller, Role::Admin, Resource::Grid) => error,
@@ -175,7 +174,7 @@ impl Session {
         }
         node.meta_store.catch_up().await.map_err(|error| node.router.for_clients(error))?;
         let view = node.directory.view();
-        let apps = view.extensions.apps.all().map(|(name, app)| wire::app_to_wire(name, app)).collect();
+        let apps = view.apps.all().map(|(name, app)| wire::app_to_wire(name, app)).collect();
         let mut list = v1::ListAppsReply { apps, ..Default::default() };
         let reports = join_all(view.members.keys().map(|member| node.doctor.workers_of(*member, log_of))).await;
         for (peer, report) in view.members.values().map(|member| &member.row.name).zip(reports) {
@@ -184,7 +183,7 @@ impl Session {
                 continue;
             };
             // A peer whose metadata lags is listed without a worker.
-            for (app, _) in view.extensions.apps.all() {
+            for (app, _) in view.apps.all() {
                 let found = report.iter().find(|worker| worker.app == *app).cloned().unwrap_or_default();
                 list.workers.push(v1::WorkerInfo {
                     app: app.clone(),

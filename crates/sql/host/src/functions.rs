@@ -74,7 +74,7 @@ fn check_all(all: &mut [v1::FunctionDeclaration], compiled: &Functions) -> Resul
 /// A function whose declaration cannot be read is left out.
 pub(crate) fn of_apps(view: &MetaView) -> AppFunctions {
     let mut all = AppFunctions::default();
-    for (owner, app) in view.extensions.apps.all() {
+    for (owner, app) in view.apps.all() {
         let declared =
             app.functions.iter().flat_map(|(name, it)| signature(&keystead_wire::function_to_wire(name, it)));
         all.declared.extend(declared.map(|function| (function.name.clone(), (owner.clone(), function))));
@@ -87,7 +87,7 @@ pub(crate) fn of_apps(view: &MetaView) -> AppFunctions {
 pub(crate) fn rename(view: &MetaView, name: &str, function: Option<&str>) -> Result<Vec<RowChange>> {
     let has = |app: &apps::App| function.map_or(app.aliases.contains_key(name), |own| app.functions.contains_key(own));
     let changed = || Error::new(Code::ConditionFailed, "the functions have changed meanwhile").remedy("try again");
-    let Some((owner, app)) = view.extensions.apps.all().find(|(_, app)| has(app)) else {
+    let Some((owner, app)) = view.apps.all().find(|(_, app)| has(app)) else {
         return function.map_or(Ok(Vec::new()), |_| Err(changed()));
     };
     let mut app = app.clone();

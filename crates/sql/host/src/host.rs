@@ -53,7 +53,7 @@ pub(super) fn unless_absent<T>(result: Result<T>) -> Result<()> {
 fn has_finished(node: &Node, name: &str) -> Result<bool> {
     let view = node.directory.view();
     let cancelled = || Error::new(Code::TaskCancelled, format!("the job {name} was cancelled"));
-    let row = &view.extensions.pipelines.get(name).ok_or_else(cancelled)?.row;
+    let row = &view.pipelines.get(name).ok_or_else(cancelled)?.row;
     match (&row.error, row.state) {
         // A final code, so that the call is not repeated.
         (Some(error), _) if error.code.retry() != Retry::Never => {
@@ -174,14 +174,7 @@ impl Host for PeerHost {
     }
 
     async fn objects(&self) -> session::Result<BTreeMap<String, String>> {
-        Ok(self
-            .current_view()
-            .await?
-            .extensions
-            .catalog
-            .all()
-            .map(|(name, text)| (name.clone(), text.clone()))
-            .collect())
+        Ok(self.current_view().await?.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect())
     }
 
     async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> session::Result<()> {
@@ -245,7 +238,7 @@ impl Host for PeerHost {
 
     fn job_arguments(&self, name: &str) -> Option<serde_json::Value> {
         let view = self.node().ok()?.directory.view();
-        view.extensions.pipelines.get(name).map(|pipeline| pipeline.row.arguments.clone())
+        view.pipelines.get(name).map(|pipeline| pipeline.row.arguments.clone())
     }
 
     fn lease(&self, name: &str) -> session::Result<Lease> {

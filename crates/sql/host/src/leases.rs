@@ -52,7 +52,7 @@ impl Leases {
         let mut absent_since = BTreeMap::<NodeId, Instant>::new();
         loop {
             let view = views.borrow_and_update().clone();
-            let jobs = view.extensions.pipelines.all().map(|each| &each.row);
+            let jobs = view.pipelines.all().map(|each| &each.row);
             let jobs = jobs.filter(|row| [job::KIND, keystead_graph::job::KIND].contains(&row.kind.as_str()));
             let owned: Vec<(&str, NodeId)> =
                 jobs.filter_map(|row| Some((row.name.as_str(), job::owner(&row.arguments)?.parse().ok()?))).collect();

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 #[keystead_macros::outline]
 impl Store for PeerHost {
     fn state_of(&self, job: &str) -> Option<&'static str> {
-        Some(self.node().ok()?.directory.view().extensions.pipelines.get(job)?.row.state.name())
+        Some(self.node().ok()?.directory.view().pipelines.get(job)?.row.state.name())
     }
 
     fn functions(&self) -> session::AppFunctions {
@@ -35,7 +35,7 @@ impl Store for PeerHost {
     }
 
     fn secrets(&self) -> BTreeMap<String, Option<Origin>> {
-        let all = self.node().map(|node| node.directory.view().extensions.secrets.without_values()).unwrap_or_default();
+        let all = self.node().map(|node| node.directory.view().secrets.without_values()).unwrap_or_default();
         let shown = |origin| match origin {
             secrets::Origin::Value(_) => None,
             secrets::Origin::File(path) => Some(Origin::File(path)),
@@ -60,13 +60,13 @@ impl Store for PeerHost {
 
     fn followers(&self, map: &str) -> Vec<String> {
         let Ok(view) = self.node().map(|node| node.directory.view()) else { return Vec::new() };
-        let rows = view.extensions.pipelines.all().map(|each| &each.row);
+        let rows = view.pipelines.all().map(|each| &each.row);
         rows.filter(|row| row.followed_maps().any(|followed| followed == map)).map(|row| row.name.clone()).collect()
     }
 
     fn derived_maps(&self, map: &str) -> Vec<String> {
         let Ok(view) = self.node().map(|node| node.directory.view()) else { return Vec::new() };
-        let followers = self.followers(map).into_iter().filter_map(|name| view.extensions.pipelines.get(&name));
+        let followers = self.followers(map).into_iter().filter_map(|name| view.pipelines.get(&name));
         followers.flat_map(|each| each.row.written_maps().map(str::to_owned)).collect()
     }
 

@@ -17,7 +17,7 @@ pub(super) async fn delete_cancelled(env: Arc<Env>) {
     for range in env.cluster.view().ranges().iter() {
         let Some(port) = env.cluster.run(range.id) else { continue };
         let view = env.cluster.view();
-        let is_cancelled = |id: u32| view.extensions.pipelines.is_cancelled(id);
+        let is_cancelled = |id: u32| view.pipelines.is_cancelled(id);
         let followers = Follower::all(&port.rows).unwrap_or_default().into_iter().map(|(id, _)| id);
         let followers = Vec::from_iter(followers.filter(|(id, _)| is_cancelled(*id)));
         let ids = Vec::from_iter(port.rows.pipeline_ids().into_iter().filter(|(id, _)| is_cancelled(*id)));

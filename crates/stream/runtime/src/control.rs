@@ -43,7 +43,7 @@ impl PipelineService for Runtime {
 
     async fn list(&self) -> Result<Vec<PipelineInfo>> {
         self.env.cluster.refresh().await?;
-        Ok(self.env.cluster.view().extensions.pipelines.all().map(|each| info(&each.row)).collect())
+        Ok(self.env.cluster.view().pipelines.all().map(|each| info(&each.row)).collect())
     }
 
     async fn show(&self, name: &str) -> Result<PipelineReport> {
@@ -127,7 +127,7 @@ impl Runtime {
                 row.error = Some(Error { what: format!("{LEFT_BEHIND}: {}", error.what), ..error });
             }
             let remove = |view: &MetaView| {
-                let present = view.extensions.pipelines.get(name).filter(|each| each.row.launch == row.launch);
+                let present = view.pipelines.get(name).filter(|each| each.row.launch == row.launch);
                 present.map_or(Ok(Vec::new()), |present| pipelines::replace(present, None))
             };
             cluster.change(&remove).await?;
@@ -235,7 +235,7 @@ pub fn cancel_warning(cancelled: &PipelineInfo) -> Option<String> {
 }
 
 pub(super) fn find<'a>(view: &'a MetaView, name: &str) -> Result<&'a Versioned<PipelineRow>> {
-    view.extensions.pipelines.get(name).ok_or_else(|| no_such_pipeline(name))
+    view.pipelines.get(name).ok_or_else(|| no_such_pipeline(name))
 }
 
 /// The codec of a map whose keys have this format.

@@ -24,7 +24,7 @@ pub(crate) fn is_standby(row: &PipelineRow) -> bool {
 }
 
 pub(crate) fn successor<'a>(view: &'a MetaView, row: &PipelineRow) -> Option<&'a PipelineRow> {
-    let found = view.extensions.pipelines.get(row.extra.get(SUCCESSOR)?.as_str()?)?;
+    let found = view.pipelines.get(row.extra.get(SUCCESSOR)?.as_str()?)?;
     Some(&found.row).filter(|row| row.state == PipelineState::Running)
 }
 
@@ -46,7 +46,7 @@ impl Runtime {
             self.flush_one(&standby).await?;
             self.create_maps(&wanted).await?;
             let announce = |view: &MetaView| {
-                let Some(old) = view.extensions.pipelines.get(&wanted.name) else { return Ok(Vec::new()) };
+                let Some(old) = view.pipelines.get(&wanted.name) else { return Ok(Vec::new()) };
                 let mut row = old.row.clone();
                 row.extra.insert(SUCCESSOR.to_owned(), standby.name.clone().into());
                 pipelines::replace(old, Some(&row))
@@ -66,7 +66,7 @@ fn switch(
     standby: &PipelineRow,
     also: PlanChange<'_>,
 ) -> Result<Vec<RowChange>> {
-    let old = view.extensions.pipelines.get(&wanted.name).map(|old| &old.row);
+    let old = view.pipelines.get(&wanted.name).map(|old| &old.row);
     if old.is_some_and(|old| old.launch == standby.launch) {
         return Ok(Vec::new());
     }
@@ -99,7 +99,7 @@ fn switch(
         swapped.push(name);
     }
     // A new revision restarts a follower. It then joins the new map, and emits the difference.
-    for follower in view.extensions.pipelines.all() {
+    for follower in view.pipelines.all() {
         if follower.row.followed_maps().any(|map| swapped.iter().any(|name| name == map)) {
             changes.extend(pipelines::replace(follower, Some(&follower.row))?);
         }

@@ -160,7 +160,7 @@ impl Runtime {
             let _stop = StopOnDrop(self);
             loop {
                 let view = views.borrow_and_update().clone();
-                let were_used = view.extensions.pipelines.were_used();
+                let were_used = view.pipelines.were_used();
                 if were_used {
                     self.reconcile(&view);
                     if cleaning.as_ref().is_none_or(Task::is_finished) {
@@ -187,8 +187,8 @@ impl Runtime {
 
     fn reconcile(&self, view: &MetaView) {
         let runs = |row: &PipelineRow| row.state == PipelineState::Running && row.splitting_to.is_none();
-        let wanted = || view.extensions.pipelines.all().filter(|each| runs(&each.row));
-        let launches: BTreeSet<u64> = view.extensions.pipelines.all().map(|each| each.row.launch).collect();
+        let wanted = || view.pipelines.all().filter(|each| runs(&each.row));
+        let launches: BTreeSet<u64> = view.pipelines.all().map(|each| each.row.launch).collect();
         lock(&self.env.totals).retain(|(launch, _), _| launches.contains(launch));
         lock(&self.env.writers).retain(|(launch, ..), _| launches.contains(launch));
         self.env.gates.tidy(view);
@@ -279,9 +279,7 @@ impl Runtime {
     pub fn capabilities(&self) -> Capabilities {
         let view = self.env.cluster.view();
         let is_unfit = |row: &PipelineRow| self.launched(row.launch).is_some_and(|launched| launched.is_err());
-        let fits = |kind: &&String| {
-            !view.extensions.pipelines.all().any(|each| each.row.kind == **kind && is_unfit(&each.row))
-        };
+        let fits = |kind: &&String| !view.pipelines.all().any(|each| each.row.kind == **kind && is_unfit(&each.row));
         Capabilities { pipelines: self.kinds.keys().filter(fits).cloned().collect() }
     }
 
@@ -322,7 +320,7 @@ impl Runtime {
             let sources = (0..row.graph.nodes.len()).filter(|node| row.graph.inputs(*node).next().is_none());
             sources.filter_map(|node| totals.get(&(row.launch, node))).map(|totals| totals.events_in).sum()
         };
-        view.extensions.pipelines.all().map(|each| read(&each.row)).sum()
+        view.pipelines.all().map(|each| read(&each.row)).sum()
     }
 
     /// The splits that this peer reads for others, and the events that it has read for them.
@@ -341,7 +339,7 @@ impl Runtime {
     pub fn totals(&self) -> Vec<(String, String, StageTotals)> {
         let view = self.env.cluster.view();
         let mut all = Vec::new();
-        for layout in view.extensions.pipelines.all().map(|each| Layout::new(&each.row, &view)) {
+        for layout in view.pipelines.all().map(|each| Layout::new(&each.row, &view)) {
             let runs = self.shards_here(&layout);
             for (node, stage) in layout.graph.nodes.iter().enumerate() {
                 let mut totals = lock(&self.env.totals).get(&(layout.launch, node)).cloned().unwrap_or_default();
@@ -390,7 +388,7 @@ async fn supervise(pipeline: Arc<Launched>, revision: u64) {
         }
         let plan = |view: &MetaView| {
             // A row that has changed meanwhile was paused, cancelled or concluded by another peer.
-            let Some(present) = view.extensions.pipelines.get(name).filter(|each| each.revision == revision) else {
+            let Some(present) = view.pipelines.get(name).filter(|each| each.revision == revision) else {
                 return Ok(Vec::new());
             };
             let mut row = present.row.clone();

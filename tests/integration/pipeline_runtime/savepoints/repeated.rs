@@ -119,7 +119,7 @@ async fn a_stop_begins_again_when_the_shards_split_under_it() {
         let meta = &peers.grid(0).node().meta_store;
         meta.catch_up().await.unwrap();
         let begun = meta.change(|view| {
-            let changes = begin_shard_split(view, "keys", view.extensions.pipelines.get("keys").unwrap().revision)?;
+            let changes = begin_shard_split(view, "keys", view.pipelines.get("keys").unwrap().revision)?;
             Ok((changes.len(), changes))
         });
         assert_eq!(begun.await, Ok(1));
@@ -143,7 +143,7 @@ async fn a_stop_that_fails_because_a_split_never_ends_resumes_the_pipeline() {
     });
     assert!(stopped.unwrap_err().contains("being split"));
     let view = peers.grid(0).node().directory.view();
-    assert_eq!(view.extensions.pipelines.get("keys").unwrap().row.state, PipelineState::Running);
+    assert_eq!(view.pipelines.get("keys").unwrap().row.state, PipelineState::Running);
 }
 
 /// The first peer is delayed at its metadata. The pipeline is resumed and takes an event, and the second peer stops it.

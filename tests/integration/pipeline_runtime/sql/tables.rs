@@ -33,7 +33,7 @@ async fn writes_report_their_rows_and_need_no_pipeline() {
     }
     let all: Vec<(String, i64, String)> = sorted(&client, "DELETE FROM stock RETURNING *").await;
     assert_eq!(json!(all), json!([["a", 7, "1.50"], ["b", 9, "1.00"], ["e", 9, "5.00"], ["e2", 9, "5.00"]]));
-    assert!(!grid.node().directory.view().extensions.pipelines.were_used(), "{:?}", pipelines(&client).await);
+    assert!(!grid.node().directory.view().pipelines.were_used(), "{:?}", pipelines(&client).await);
     grid.shutdown().await;
 }
 

@@ -35,7 +35,7 @@ impl fmt::Debug for Users {
 
 /// The row's revision and bytes.
 pub fn stored(view: &MetaView) -> Option<(u64, &[u8])> {
-    view.extensions.users.0.as_ref().map(|(revision, bytes)| (*revision, &bytes[..]))
+    view.users.0.as_ref().map(|(revision, bytes)| (*revision, &bytes[..]))
 }
 
 /// Replaces the row, on the condition that it has not changed.

@@ -157,7 +157,7 @@ impl Table {
 
 /// Writes the row, on the condition that it is still that of the view.
 fn store(view: &MetaView, row: Option<&TableRow>) -> Result<RowChange> {
-    change(KEY.to_owned(), view.extensions.partitions.row.as_ref().map(|table| table.revision), row)
+    change(KEY.to_owned(), view.partitions.row.as_ref().map(|table| table.revision), row)
 }
 
 /// Conflicts with every concurrent change of the table.
@@ -169,7 +169,7 @@ pub(super) fn guard(view: &MetaView) -> Result<RowChange> {
 impl MetaView {
     /// `None` while the grid has the partitions of its bootstrap, and nobody has asked for others.
     pub fn partition_table(&self) -> Option<&TableRow> {
-        self.extensions.partitions.row.as_ref().map(|table| &table.row)
+        self.partitions.row.as_ref().map(|table| &table.row)
     }
 
     /// Whether the grid chooses its number of partitions.
@@ -224,7 +224,7 @@ impl MetaView {
     pub fn range_of(&self, id: PartitionId) -> Option<Range> {
         let count = self.first_partitions();
         let first = (id.0 < count).then_some(Range { id, index: id.0, count });
-        self.extensions.partitions.by_id.get(&id).map(|(range, _)| *range).or(first)
+        self.partitions.by_id.get(&id).map(|(range, _)| *range).or(first)
     }
 
     /// Whether a split or merge has made the partition.
@@ -234,7 +234,7 @@ impl MetaView {
 
     /// Whether the partition serves its slots, as far as this view knows.
     pub fn is_current(&self, id: PartitionId) -> bool {
-        let known = self.extensions.partitions.by_id.get(&id);
+        let known = self.partitions.by_id.get(&id);
         self.partition_table().map_or(!self.is_child(id), |_| matches!(known, Some((_, Stage::Current))))
     }
 
@@ -242,7 +242,7 @@ impl MetaView {
     #[inline]
     pub fn is_retired(&self, group: GroupId) -> bool {
         let Some((table, id)) = self.partition_table().zip(group.partition()) else { return false };
-        id.0 < table.next_id && matches!(self.extensions.partitions.by_id.get(&id), None | Some((_, Stage::Retired(_))))
+        id.0 < table.next_id && matches!(self.partitions.by_id.get(&id), None | Some((_, Stage::Retired(_))))
     }
 
     /// Whether a group is a partition that serves or is being filled. Retired replicas are about to be deleted, so they
@@ -253,7 +253,7 @@ impl MetaView {
 
     /// The change that has retired a partition, unless that is forgotten.
     pub fn retired_by(&self, id: PartitionId) -> Option<&Change> {
-        match self.extensions.partitions.by_id.get(&id)? {
+        match self.partitions.by_id.get(&id)? {
             (_, Stage::Retired(at)) => self.partition_table()?.committed.get(*at),
             _ => None,
         }
@@ -278,7 +278,7 @@ impl MetaView {
         let is_ready = |table: &TableRow| is_due(table) && shards::check_fit(self, table.wanted).is_ok();
         !self.pending_changes().is_empty()
             || self.partition_table().is_some_and(is_ready) && self.repartition_obstacle().is_none()
-            || self.extensions.pipelines.all().any(|each| each.row.splitting_to.is_some())
+            || self.pipelines.all().any(|each| each.row.splitting_to.is_some())
     }
 }
 

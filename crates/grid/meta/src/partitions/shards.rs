@@ -27,12 +27,12 @@ fn fitting(view: &MetaView, row: &PipelineRow, partitions: u32) -> Result<u32> {
 
 /// The error if some pipeline's shards can never fit this many partitions.
 pub(super) fn check_divisible(view: &MetaView, partitions: u32) -> Result<()> {
-    view.extensions.pipelines.all().try_for_each(|each| fitting(view, &each.row, partitions).map(drop))
+    view.pipelines.all().try_for_each(|each| fitting(view, &each.row, partitions).map(drop))
 }
 
 /// The error if some pipeline's shards do not fit this many partitions now.
 pub(super) fn check_fit(view: &MetaView, partitions: u32) -> Result<()> {
-    let mut pipelines = view.extensions.pipelines.all().map(|each| &each.row);
+    let mut pipelines = view.pipelines.all().map(|each| &each.row);
     let needed = |row: &PipelineRow| {
         row.former_shards.last().copied().filter(|_| row.needs_former_shards).unwrap_or_else(|| view.shards(row))
     };
@@ -79,7 +79,7 @@ impl MetaView {
 /// # Errors
 /// `Internal` when the row cannot be encoded.
 pub fn begin_shard_split(view: &MetaView, name: &str, revision: u64) -> Result<Vec<RowChange>> {
-    let present = view.extensions.pipelines.get(name).filter(|present| present.revision == revision);
+    let present = view.pipelines.get(name).filter(|present| present.revision == revision);
     let Some((present, count)) = present.and_then(|it| Some((it, view.shards_due(&it.row)?))) else {
         return Ok(Vec::new());
     };
@@ -92,7 +92,7 @@ pub fn begin_shard_split(view: &MetaView, name: &str, revision: u64) -> Result<V
 /// # Errors
 /// `Internal` when the row cannot be encoded.
 pub fn end_shard_split(view: &MetaView, launch: u64, count: u32, needs_former_shards: bool) -> Result<Vec<RowChange>> {
-    let Some(present) = view.extensions.pipelines.all().find(|it| it.row.launch == launch) else {
+    let Some(present) = view.pipelines.all().find(|it| it.row.launch == launch) else {
         return Ok(Vec::new());
     };
     let mut row = present.row.clone();

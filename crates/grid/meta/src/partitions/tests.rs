@@ -177,7 +177,7 @@ fn partitions_split_only_after_the_shards_of_every_pipeline() {
     let mut rows = grid(3, 2);
     rows.write_all(&launch(&rows.view(), &pipeline("p")).expect("launches"));
     set(&mut rows, Some(6));
-    let present = |rows: &Rows| rows.view().extensions.pipelines.get("p").expect("launched").clone();
+    let present = |rows: &Rows| rows.view().pipelines.get("p").expect("launched").clone();
     assert_eq!((begin_next(&mut rows), rows.view().repartition_obstacle()), (None, None));
     assert!(!rows.view().is_repartitioning(), "moves go on while the shards wait");
 

@@ -81,9 +81,9 @@ fn ids_are_never_issued_twice_and_only_members_with_the_code_lead() {
     rows.write_all(&launch(&rows.view(), &pipeline("p")).expect("planned"));
     assert_eq!((leaders(&rows, &[11, 22]), leaders(&rows, &[22])), ([true, false], [true, true]));
 
-    rows.write_all(&replace(rows.view().extensions.pipelines.get("p").expect("launched"), None).expect("planned"));
+    rows.write_all(&replace(rows.view().pipelines.get("p").expect("launched"), None).expect("planned"));
     rows.write_all(&launch(&rows.view(), &pipeline("p")).expect("planned"));
-    let pipelines = rows.view().extensions.pipelines;
+    let pipelines = rows.view().pipelines;
     assert_eq!(pipelines.get("p").expect("launched").row.ids, 7..14);
     assert_eq!([0, 6, 7, 13, 14].map(|id| pipelines.is_cancelled(id)), [true, true, false, false, false]);
 }

@@ -377,7 +377,7 @@ impl MapDirectory for Directory {
 
     fn indexes(&self) -> (u64, Vec<(MapId, Vec<keystead_index::Column>)>) {
         let view = self.view();
-        let resolved = view.extensions.catalog.indexes().filter_map(|it| Some((view.map(&it.map)?.id, it.columns)));
+        let resolved = view.catalog.indexes().filter_map(|it| Some((view.map(&it.map)?.id, it.columns)));
         (view.version, resolved.collect())
     }
 

@@ -55,7 +55,7 @@ pub(crate) async fn supervise(hub: Arc<Hub>, mut views: Views) {
     let (mut names, mut running) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
         let view = views.borrow_and_update().clone();
-        for (name, app) in view.extensions.apps.all() {
+        for (name, app) in view.apps.all() {
             if app.active_version().is_some() && names.insert(name.clone()) {
                 running.push(Box::pin(follow(&hub, name.clone(), views.clone())));
             }
@@ -71,7 +71,7 @@ pub(crate) async fn supervise(hub: Arc<Hub>, mut views: Views) {
 async fn follow(hub: &Hub, name: String, mut views: Views) -> String {
     // A peer that replays the metadata's log sees versions that were rolled back since.
     let _ = clock::timeout(CATCH_UP_WITHIN, catch_up(hub)).await;
-    let active = |view: &MetaView| view.extensions.apps.get(&name)?.active_version().cloned();
+    let active = |view: &MetaView| view.apps.get(&name)?.active_version().cloned();
     let mut runner = Runner { hub, name: &name, app: hub.local(&name), serving: None };
     loop {
         let Some(wanted) = active(&views.borrow()) else { break };

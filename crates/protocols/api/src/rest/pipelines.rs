@@ -78,7 +78,7 @@ pub(super) async fn show(call: &Call) -> Reply {
     let report = convert::report_from_wire(call.pipelines().show(named(call)).await?.into_inner())?;
     // The service has the edges only as text. It has checked the caller, and has brought this view up to date.
     let view = call.site.node.directory.view();
-    let row = view.extensions.pipelines.get(&call.name).filter(|each| each.row.launched_ms == report.info.launched_ms);
+    let row = view.pipelines.get(&call.name).filter(|each| each.row.launched_ms == report.info.launched_ms);
     let graph =
         &row.ok_or_else(|| Error::new(Code::NoSuchJob, "the pipeline has just been cancelled").remedy(""))?.row.graph;
     let uid = |at: usize| graph.nodes.get(at).map(|node| &node.uid);

@@ -126,7 +126,7 @@ impl Open {
             return BTreeSet::new();
         }
         let view = node.directory.view();
-        let mut indexes = view.extensions.catalog.indexes().map(|index| index.columns);
+        let mut indexes = view.catalog.indexes().map(|index| index.columns);
         let columns = indexes.find(|columns| keystead_index::fingerprint(columns) == search.index);
         let mut buffer = self.shared.buffer.lock();
         match columns.filter(|_| buffer.written(map.id).is_some_and(|newest| Arc::ptr_eq(newest, &written))) {

@@ -33,7 +33,7 @@ impl Runtime {
         cluster.refresh().await?;
         let view = cluster.view();
         let apps = deployed_apps(&view);
-        let rows = view.extensions.pipelines.all().map(|each| each.row.clone());
+        let rows = view.pipelines.all().map(|each| each.row.clone());
         let rows: Vec<PipelineRow> = rows.filter(|row| !serves_a_client(row)).collect();
         let (pipelines, files) =
             self.holding(&rows, self.save_all(id, (url, is_snapshot), rows.clone(), activity)).await?;
@@ -48,11 +48,11 @@ impl Runtime {
             id: id.to_owned(),
             created_ms: self.env.clock.unix_ms(),
             maps: view.maps.values().map(|map| map.row.descriptor.clone()).collect(),
-            catalog: view.extensions.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect(),
+            catalog: view.catalog.all().map(|(name, text)| (name.clone(), text.clone())).collect(),
             pipelines,
             files,
             apps,
-            secrets: view.extensions.secrets.without_values(),
+            secrets: view.secrets.without_values(),
         };
         // Another request, or this one on a peer that was thought dead, may have finished first.
         let content = manifest.encode()?;
@@ -77,7 +77,7 @@ impl Runtime {
         for row in rows {
             activity.set(format!("saving pipeline {}", row.name));
             let saved = match self.create_savepoint(&row.name, Some(&below(url, SAVEPOINTS)), false).await {
-                Err(_) if cluster.view().extensions.pipelines.get(&row.name).is_none() => continue,
+                Err(_) if cluster.view().pipelines.get(&row.name).is_none() => continue,
                 saved => saved?,
             };
             let path = saved.url.split('?').next().unwrap_or_default().trim_end_matches('/');
@@ -109,7 +109,7 @@ impl Runtime {
 }
 
 fn deployed_apps(view: &MetaView) -> BTreeMap<String, App> {
-    let deployed = view.extensions.apps.all().filter(|(_, app)| app.active_version().is_some());
+    let deployed = view.apps.all().filter(|(_, app)| app.active_version().is_some());
     deployed.map(|(name, app)| (name.clone(), app.clone())).collect()
 }
 

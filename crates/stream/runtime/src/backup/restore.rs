@@ -91,14 +91,14 @@ impl Runtime {
     /// Checks that the grid is empty, and marks it.
     async fn begin_restore(&self, marker: &str, manifest: &Manifest, activity: &Activity) -> Result<()> {
         let check = |view: &MetaView| {
-            if view.extensions.pipelines.all().next().is_some() || view.extensions.catalog.all().next().is_some() {
+            if view.pipelines.all().next().is_some() || view.catalog.all().next().is_some() {
                 return Err(not_empty("pipelines or SQL tables"));
             }
             if view.maps.keys().any(|name| name.starts_with(MARKER) && name != marker) {
                 return Err(not_empty("a part of another backup"));
             }
             for (name, app) in &manifest.apps {
-                if view.extensions.apps.get(name).is_some() {
+                if view.apps.get(name).is_some() {
                     return Err(not_empty(&format!("an app {name}")));
                 }
                 meta::apps::replace(view, name, Some(app.clone()))?;
@@ -189,12 +189,12 @@ impl Runtime {
 
 /// A secret that the new grid has already stays as it is.
 fn add_secret(view: &MetaView, name: &str, origin: Option<&Origin>) -> Result<Vec<RowChange>> {
-    meta::secrets::replace(view, name, false, view.extensions.secrets.get(name).or(origin))
+    meta::secrets::replace(view, name, false, view.secrets.get(name).or(origin))
 }
 
 fn check_secrets(view: &MetaView, manifest: &Manifest) -> Result<()> {
     let stored = manifest.secrets.iter().filter(|(_, origin)| origin.is_none()).map(|(name, _)| name.as_str());
-    let missing = Vec::from_iter(stored.filter(|name| view.extensions.secrets.get(name).is_none()));
+    let missing = Vec::from_iter(stored.filter(|name| view.secrets.get(name).is_none()));
     if !missing.is_empty() {
         let what = format!("a backup holds no values of secrets, and this grid lacks {}", missing.join(", "));
         return Err(Error::new(Code::ConditionFailed, what).remedy("create each with CREATE SECRET, and restore again"));

@@ -57,7 +57,7 @@ impl Choice {
             return None;
         }
         let view = cluster.view();
-        let kind = view.extensions.pipelines.get(&pipeline.layout.name).map(|each| &each.row.kind);
+        let kind = view.pipelines.get(&pipeline.layout.name).map(|each| &each.row.kind);
         let is_fit = |peer: &NodeId| cluster.is_alive(*peer) && !self.avoided_until.contains_key(peer);
         let peers = Vec::from_iter(kind.into_iter().flat_map(|kind| view.readers_of(kind)).filter(is_fit));
         // Only now, so that a failed session is always left.

@@ -149,7 +149,7 @@ async fn refuse_other_shards(pipeline: &Launched, port: &ShardPort) {
     while cluster.refresh().await.and(port.confirm().await).is_err() {
         clock::sleep(RESTART_AFTER).await;
     }
-    if cluster.view().extensions.pipelines.get(name).is_some_and(|each| each.revision == pipeline.revision) {
+    if cluster.view().pipelines.get(name).is_some_and(|each| each.revision == pipeline.revision) {
         let error = Error::new(Code::CorruptRow, "a partition's rows do not fit the pipeline's shards");
         pipeline.hub.conclude(Conclusion::Failed(error.remedy("restore the pipeline from a savepoint")));
     }
@@ -217,7 +217,7 @@ impl Instance {
         };
         let (view, layout) = (self.pipeline.env.cluster.view(), self.layout());
         // After a replacement the name is that of another pipeline's map.
-        if view.extensions.pipelines.get(&layout.name).is_none_or(|each| each.row.launch != layout.launch) {
+        if view.pipelines.get(&layout.name).is_none_or(|each| each.row.launch != layout.launch) {
             return Err(Error::new(Code::NotReady, "the pipeline has been cancelled or replaced"));
         }
         view.map(&name).cloned().ok_or_else(dropped).map(Some)

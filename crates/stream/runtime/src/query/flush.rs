@@ -55,7 +55,7 @@ fn add_with_inputs<'a>(
     order: &mut Vec<&'a PipelineRow>,
 ) {
     if row.followed_maps().next().is_some() && seen.insert(row.launch) {
-        for other in view.extensions.pipelines.all().map(|each| &each.row) {
+        for other in view.pipelines.all().map(|each| &each.row) {
             if other.written_maps().any(|written| row.followed_maps().any(|followed| followed == written)) {
                 add_with_inputs(view, other, seen, order);
             }
@@ -74,8 +74,7 @@ impl Runtime {
             loop {
                 let (view, mut seen, mut order) = (self.env.cluster.view(), BTreeSet::new(), Vec::new());
                 name.map(|name| find(&view, name)).transpose()?;
-                for row in view.extensions.pipelines.all().map(|each| &each.row).filter(|row| !replace::is_standby(row))
-                {
+                for row in view.pipelines.all().map(|each| &each.row).filter(|row| !replace::is_standby(row)) {
                     if name.map_or(row.written_maps().next().is_some(), |name| name == row.name) {
                         add_with_inputs(&view, row, &mut seen, &mut order);
                     }

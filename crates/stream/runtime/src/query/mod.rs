@@ -142,7 +142,7 @@ impl Runtime {
     /// A launch's shards now, which may be more than when its row was read.
     pub(crate) fn shards_of(&self, row: &PipelineRow) -> Shards {
         let view = self.env.cluster.view();
-        let present = view.extensions.pipelines.get(&row.name).map(|each| &each.row);
+        let present = view.pipelines.get(&row.name).map(|each| &each.row);
         view.shard_numbers(present.filter(|present| present.launch == row.launch).unwrap_or(row))
     }
 
@@ -253,12 +253,7 @@ impl Runtime {
         let until = Instant::now() + Duration::from_millis(query.timeout_ms).min(ATTEMPT + cluster.round_trip() * 2);
         let find = || {
             let view = cluster.view();
-            let row = view
-                .extensions
-                .pipelines
-                .get(&query.name)
-                .map(|each| &each.row)
-                .filter(|row| row.launch == query.launch)?;
+            let row = view.pipelines.get(&query.name).map(|each| &each.row).filter(|row| row.launch == query.launch)?;
             Some((row.clone(), Layout::new(row, &view)))
         };
         if find().is_none_or(|(_, layout)| Some(layout.shards) < query.shards) {

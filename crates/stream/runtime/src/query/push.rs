@@ -76,7 +76,7 @@ impl Leader<'_> {
     async fn push_while_stopped(&self, node: usize, push: &Push) -> Result<Answer> {
         self.runtime.env.cluster.refresh().await?;
         let view = self.runtime.env.cluster.view();
-        let state = view.extensions.pipelines.get(&self.row.name).map_or(self.row.state, |each| each.row.state);
+        let state = view.pipelines.get(&self.row.name).map_or(self.row.state, |each| each.row.state);
         self.port.confirm().await?;
         let stored = self.port.rows.get(&producer_key(self.layout.progress(node), &push.producer))?;
         let next = stored.and_then(|row| decode_number(&row)).unwrap_or(0);

@@ -103,7 +103,7 @@ impl Runtime {
     pub fn release_all_resources(&self) -> BoxFuture<'_, Vec<Error>> {
         Box::pin(async move {
             let (view, mut failures) = (self.env.cluster.view(), Vec::new());
-            for pipeline in view.extensions.pipelines.all() {
+            for pipeline in view.pipelines.all() {
                 let released = self.release_resources(&pipeline.row, false).await;
                 failures.extend(released.err().filter(|error| error.code != Code::NoSuchJob));
             }
@@ -115,7 +115,7 @@ impl Runtime {
     pub fn resource_warnings(&self) -> BoxFuture<'_, Vec<(String, String, String)>> {
         Box::pin(async move {
             let (view, mut calls) = (self.env.cluster.view(), Vec::new());
-            for pipeline in view.extensions.pipelines.all() {
+            for pipeline in view.pipelines.all() {
                 let row = &pipeline.row;
                 calls.extend(self.resources(row).into_iter().map(|it| async move {
                     let found = self.call_resource(row, it, |resource, at| resource.warning(at), WARNING_TIMEOUT).await;

@@ -59,17 +59,16 @@ impl Leader<'_> {
         }
         let (view, nodes) = (self.runtime.env.cluster.view(), 0..layout.graph.nodes.len());
         let has_backlog = |node| Backlog::of(own, layout, node).if_any(own).is_some();
-        let cause = if !self.is_restored()?
-            || nodes.clone().any(|node| OutboxRow::has_inherited(own, layout.outbox(node)))
-        {
-            "it has records of its savepoint to process; resume it if it has stopped"
-        } else if split.undelivered(own, layout) != 0 || nodes.clone().any(has_backlog) {
-            "it has records from before its last split to process; resume it if it has stopped"
-        } else if self.gate()?.is_fenced(view.extensions.pipelines.get(&layout.name).map_or(0, |each| each.revision)) {
-            "it is being stopped with a savepoint"
-        } else {
-            return Ok(None);
-        };
+        let cause =
+            if !self.is_restored()? || nodes.clone().any(|node| OutboxRow::has_inherited(own, layout.outbox(node))) {
+                "it has records of its savepoint to process; resume it if it has stopped"
+            } else if split.undelivered(own, layout) != 0 || nodes.clone().any(has_backlog) {
+                "it has records from before its last split to process; resume it if it has stopped"
+            } else if self.gate()?.is_fenced(view.pipelines.get(&layout.name).map_or(0, |each| each.revision)) {
+                "it is being stopped with a savepoint"
+            } else {
+                return Ok(None);
+            };
         Ok(Some(cause.to_owned()))
     }
 }

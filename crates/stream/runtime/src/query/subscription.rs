@@ -92,7 +92,7 @@ impl Runtime {
         let mut views = self.env.cluster.watch_view();
         loop {
             let view = views.borrow_and_update().clone();
-            let now = view.extensions.pipelines.get(&row.name).filter(|each| each.row.launch == row.launch);
+            let now = view.pipelines.get(&row.name).filter(|each| each.row.launch == row.launch);
             let is_final = now.ok_or_else(|| no_such_pipeline(&row.name))?.row.state == PipelineState::Finished;
             let (outputs, is_complete) = self.read_once(row, &mut token, is_final).await?;
             let is_last = is_final && is_complete;
@@ -277,7 +277,7 @@ impl Leader<'_> {
         after.store(layout.progress(node), self.shard, &mut commit.writes)?;
         // The lock outlives a caller that gives up, so that the next acknowledgement reads what this one wrote.
         let (gate, env) = (self.gate()?, self.runtime.env.clone());
-        let revision = env.cluster.view().extensions.pipelines.get(&layout.name).map_or(0, |each| each.revision);
+        let revision = env.cluster.view().pipelines.get(&layout.name).map_or(0, |each| each.revision);
         let committing = clock::spawn(async move { (gate.commit(&env, revision, commit).await, drop(only_writer)).0 });
         committing.await.map_err(|_| Error::new(Code::OutcomeUnknown, "the peer stopped during the commit"))??;
         self.runtime.env.count(layout, node, &before, &after);

@@ -84,7 +84,7 @@ impl Runtime {
         self.env.cluster.refresh().await?;
         let view = self.env.cluster.view();
         let is_this = |url: &str| Folder::open(&self.env, url).is_ok_and(|other| other.url() == folder.url());
-        let rows: Vec<_> = view.extensions.pipelines.all().map(|each| &each.row).collect();
+        let rows: Vec<_> = view.pipelines.all().map(|each| &each.row).collect();
         for row in rows {
             if row.restore.as_ref().is_some_and(|restore| is_this(&restore.url))
                 && !self.probe(row, Default::default(), Duration::from_secs(10)).await?.iter().all(|it| it.is_restored)

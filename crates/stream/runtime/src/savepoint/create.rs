@@ -142,7 +142,7 @@ impl Runtime {
     }
 
     fn same_launch<'a>(&self, view: &'a MetaView, row: &PipelineRow) -> Result<&'a Versioned<PipelineRow>> {
-        let present = view.extensions.pipelines.get(&row.name).filter(|present| present.row.launch == row.launch);
+        let present = view.pipelines.get(&row.name).filter(|present| present.row.launch == row.launch);
         present.ok_or_else(|| crate::control::no_such_pipeline(&row.name))
     }
 

@@ -69,9 +69,9 @@ impl Gates {
 
     /// Forgets cancelled pipelines, ended runs and abandoned cuts.
     pub fn tidy(&self, view: &MetaView) {
-        lock(&self.epochs).retain(|id, _| !view.extensions.pipelines.is_cancelled(*id));
+        lock(&self.epochs).retain(|id, _| !view.pipelines.is_cancelled(*id));
         lock(&self.gates).retain(|gate| {
-            let is_live = !gate.port.has_ended() && !view.extensions.pipelines.is_cancelled(gate.layout.id(0));
+            let is_live = !gate.port.has_ended() && !view.pipelines.is_cancelled(gate.layout.id(0));
             gate.keep_captures(|_| is_live);
             is_live
         });
@@ -183,11 +183,8 @@ impl Gate {
         }
         self.store(CutRow { epoch, ..before }).await?;
         let view = env.cluster.view();
-        let has_checkpoints = view
-            .extensions
-            .pipelines
-            .all()
-            .any(|it| it.row.launch == self.layout.launch && it.row.checkpoints.is_some());
+        let has_checkpoints =
+            view.pipelines.all().any(|it| it.row.launch == self.layout.launch && it.row.checkpoints.is_some());
         let capture = Capture {
             epochs: (before.epoch, epoch),
             images: Mutex::default(),
@@ -226,7 +223,7 @@ impl Gate {
         env.cluster.refresh().await?;
         let _alone = self.alone().await?;
         self.port.commit(Commit::default()).await?;
-        if env.cluster.view().extensions.pipelines.is_cancelled(self.layout.id(0)) {
+        if env.cluster.view().pipelines.is_cancelled(self.layout.id(0)) {
             return Err(Error::new(Code::NotReady, "the pipeline has been cancelled"));
         }
         self.store(CutRow::load(&self.port.rows, &self.layout)?).await

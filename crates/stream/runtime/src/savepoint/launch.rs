@@ -89,7 +89,7 @@ impl Runtime {
 
 /// Whether this very restore has happened. Any other pipeline of the name is an error.
 fn is_launched(view: &MetaView, row: &PipelineRow) -> Result<bool> {
-    let Some(present) = view.extensions.pipelines.get(&row.name).map(|present| &present.row) else { return Ok(false) };
+    let Some(present) = view.pipelines.get(&row.name).map(|present| &present.row) else { return Ok(false) };
     let cut = |row: &PipelineRow| row.restore.as_ref().map(|restore| (restore.launch, restore.epoch));
     if (&present.kind, &present.arguments, cut(present)) == (&row.kind, &row.arguments, cut(row)) {
         return Ok(true);

@@ -117,7 +117,7 @@ async fn upload(env: &Env, gate: Arc<Gate>, capture: Arc<Capture>, order: &Order
         }
     }
     // Under another leader, or after a cancellation, rows would have changed without before-images.
-    if gate.port.confirm().await.is_err() || env.cluster.view().extensions.pipelines.is_cancelled(gate.layout.id(0)) {
+    if gate.port.confirm().await.is_err() || env.cluster.view().pipelines.is_cancelled(gate.layout.id(0)) {
         return Ok(Saving::Lost);
     }
     Ok(Saving::Saved { part: scan.writer.part, is_delta })

@@ -30,7 +30,7 @@ const REPORT_AFTER: Duration = Duration::from_secs(3);
 pub(super) fn due(view: &MetaView) -> impl Iterator<Item = &Versioned<PipelineRow>> {
     let is_due =
         |row: &PipelineRow| row.needs_former_shards || row.splitting_to.or_else(|| view.shards_due(row)).is_some();
-    view.extensions.pipelines.all().filter(move |each| is_due(&each.row))
+    view.pipelines.all().filter(move |each| is_due(&each.row))
 }
 
 /// Does this peer's share of a launch's splits, until it is dropped.

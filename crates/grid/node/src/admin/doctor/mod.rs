@@ -248,13 +248,13 @@ fn busiest(led: &[(GroupId, Arc<Hosted>)]) -> (u64, Vec<Busy>) {
 }
 
 fn failed_pipelines(view: &MetaView) -> Vec<(String, String)> {
-    let rows = view.extensions.pipelines.all().map(|pipeline| &pipeline.row);
+    let rows = view.pipelines.all().map(|pipeline| &pipeline.row);
     let failed = rows.filter(|row| row.state == PipelineState::Failed);
     failed.map(|row| (row.name.clone(), row.error.as_ref().map(Error::brief).unwrap_or_default())).collect()
 }
 
 fn halted_followers(view: &MetaView) -> Vec<(String, String)> {
-    let rows = view.extensions.pipelines.all().map(|pipeline| &pipeline.row);
+    let rows = view.pipelines.all().map(|pipeline| &pipeline.row);
     let halted = rows.filter(|row| row.state != PipelineState::Running);
     halted.flat_map(|row| row.followed_maps().map(|map| (row.name.clone(), map.to_owned()))).collect()
 }

@@ -115,9 +115,9 @@ fn again<T: Serialize + DeserializeOwned>(input: &[u8]) -> Result<T, String> {
 
 #[test]
 fn node_request() {
-    let seeds = requests().into_iter().map(|request| {
-        wire::encode(&Forward { request, hops: 1, traceparent: None }).expect("encodes")
-    });
+    let seeds = requests()
+        .into_iter()
+        .map(|request| wire::encode(&Forward { request, hops: 1, traceparent: None }).expect("encodes"));
     Fuzz::new("node_request", seeds).run(|input| match again::<Forward>(input) {
         Ok(Forward { request, traceparent, .. }) => {
             keystead_telemetry::spans::forwarded("fuzz", traceparent.as_deref());

@@ -22,7 +22,7 @@ async fn review_as_they_appear(node: &Node, engine: &Engine) {
     loop {
         let view = views.borrow_and_update().clone();
         let mut has_failed = false;
-        for row in view.extensions.pipelines.all().map(|each| &each.row) {
+        for row in view.pipelines.all().map(|each| &each.row) {
             let is_due = row.kind == job::KIND && awaits_review(&row.name, &row.arguments);
             // A restore that is repeated knows the pipelines that it has launched by their arguments.
             if !is_due || reviewed.contains(&row.launch) || is_restoring_backup(&view) {

@@ -57,8 +57,7 @@ impl Runtime {
     pub fn amend<'a>(&'a self, name: &'a str, old: &'a Json, new: &'a Json) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let amend = |view: &MetaView| {
-                let Some(present) = view.extensions.pipelines.get(name).filter(|each| each.row.arguments == *old)
-                else {
+                let Some(present) = view.pipelines.get(name).filter(|each| each.row.arguments == *old) else {
                     return Ok(Vec::new());
                 };
                 let mut row = PipelineRow { arguments: new.clone(), ..present.row.clone() };

@@ -5,7 +5,6 @@ use super::{Condition, Slot, StoredValue, TaskPayload, Value};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-
 /// Checks all conditions, and then performs all actions in order, at one moment. If a condition fails, nothing happens.
 /// It runs in the partition of its [first key](Transaction::first_key), and its reply is an [`Outcome`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

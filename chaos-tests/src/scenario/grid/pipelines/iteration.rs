@@ -61,7 +61,6 @@ pub(super) fn define(pipeline: &Pipeline, host: &str) {
 
 async fn launched(life: &Life, client: &Client) -> RunningPipeline {
     loop {
-        // Among other things, a member may not have reported its version yet.
         match client.pipelines().launch(NAME, &()).await {
             Ok(pipeline) => return pipeline,
             Err(error) => crate::event!(&life.name, "launch of {NAME}: {error}"),

@@ -7,24 +7,23 @@ use std::path::{Path, PathBuf};
 /// The crates of a peer, top to bottom: each depends only on those in later rows. The other crates depend on none of
 /// these.
 const LAYERS: &[&[&str]] = &[
-    &["api", "sql-host"],
-    &["workers"],
-    &["node"],
-    &["runtime"],
-    &["partition", "client"],
-    &["raft", "wire"],
-    &["lsm"],
-    &["storage", "net", "meta"],
-    &["transactions", "repartition"],
-    &["base"],
+    &["protocols/api", "sql/host"],
+    &["grid/workers"],
+    &["grid/node"],
+    &["stream/runtime"],
+    &["grid/partition", "protocols/client"],
+    &["grid/raft", "protocols/wire"],
+    &["grid/storage", "grid/net", "grid/meta"],
+    &["grid/transactions"],
+    &["core/base"],
 ];
 
 /// Modules that use nothing else of their crate.
 const SELF_CONTAINED: &[&str] =
     &["crates/grid/node/src/access", "crates/grid/net/src/membership", "crates/grid/meta/src/ring"];
 
-/// Modules that the rest of their crate does not use, and who may.
-const ON_TOP: &[(&str, &[&str])] = &[("crates/grid/partition/src/compute", &[]), ("src/cli", &[])];
+/// Modules that the rest of their crate does not use.
+const ON_TOP: &[&str] = &["crates/grid/partition/src/compute", "src/cli"];
 
 /// Each large dependency and the only places in the layers and in `src` that may use it.
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
@@ -170,26 +169,36 @@ fn peer_sources() -> Vec<Source> {
     peer_folders().iter().flat_map(|folder| compiled(folder)).collect()
 }
 
-fn crate_names() -> Vec<String> {
-    let entries = std::fs::read_dir(root().join("crates")).expect("a folder").flatten();
+fn names_in(folder: &str) -> Vec<String> {
+    let entries = std::fs::read_dir(root().join(folder)).expect("a folder").flatten();
     entries.map(|entry| entry.file_name().display().to_string()).collect()
 }
 
+/// Each crate's folder below `crates`, such as `grid/raft`.
+fn crate_names() -> Vec<String> {
+    let mut names = Vec::new();
+    for group in names_in("crates") {
+        names.extend(names_in(&format!("crates/{group}")).iter().map(|name| format!("{group}/{name}")));
+    }
+    names
+}
+
+fn manifest(folder: &str) -> toml::Table {
+    let text = std::fs::read_to_string(root().join(folder).join("Cargo.toml")).expect("a manifest");
+    text.parse().expect("valid TOML")
+}
+
 /// The layers in a crate's `[dependencies]` that are not below it.
-fn upward_dependencies(name: &str, manifest: &str) -> Vec<String> {
+fn upward_dependencies(name: &str, own: &toml::Table) -> Vec<String> {
+    let workspace = manifest(".");
     let row = |name: &str| LAYERS.iter().position(|row| row.contains(&name));
-    let table = manifest
-        .split(
-            "
-[dependencies]
-",
-        )
-        .nth(1)
-        .unwrap_or_default();
-    let lines = table.lines().take_while(|line| !line.starts_with('['));
-    let used = lines.filter_map(|line| line.strip_prefix("keystead-")?.split(['.', ' ']).next());
+    let folder_of = |package: &String| {
+        let path = workspace["workspace"]["dependencies"].get(package)?.get("path")?;
+        path.as_str()?.strip_prefix("crates/")
+    };
+    let packages = own.get("dependencies").and_then(toml::Value::as_table).into_iter().flat_map(toml::Table::keys);
     let is_upward = |used: &&str| row(used).is_some_and(|used| row(name).is_none_or(|own| used <= own));
-    used.filter(is_upward).map(|used| format!("{name} depends on {used}")).collect()
+    packages.filter_map(folder_of).filter(is_upward).map(|used| format!("{name} depends on {used}")).collect()
 }
 
 /// Violations of [`SELF_CONTAINED`] and [`ON_TOP`].
@@ -199,9 +208,9 @@ fn upward_uses(sources: &[Source]) -> Vec<String> {
         let is_in = |folder: &str| source.path.starts_with(&format!("{folder}/"));
         for used in reached(&code(source)) {
             let leaves = SELF_CONTAINED.iter().any(|module| is_in(module) && !module.ends_with(&format!("/{used}")));
-            let enters = ON_TOP.iter().any(|(module, users)| {
+            let enters = ON_TOP.iter().any(|module| {
                 let is_sibling = module.strip_suffix(&format!("/{used}")).is_some_and(is_in);
-                is_sibling && !is_in(module) && !users.iter().copied().any(is_in)
+                is_sibling && !is_in(module)
             });
             if leaves || enters {
                 wrong.push(format!("{} uses {used}, which is in a higher layer", source.path));
@@ -215,17 +224,9 @@ fn upward_uses(sources: &[Source]) -> Vec<String> {
 fn dependencies_point_downwards() {
     let mut wrong = upward_uses(&peer_sources());
     for name in crate_names() {
-        let manifest = std::fs::read_to_string(root().join(format!("crates/{name}/Cargo.toml"))).expect("a manifest");
-        wrong.extend(upward_dependencies(&name, &manifest));
+        wrong.extend(upward_dependencies(&name, &manifest(&format!("crates/{name}"))));
     }
-    assert!(
-        wrong.is_empty(),
-        "{}",
-        wrong.join(
-            "
-"
-        )
-    );
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
@@ -264,8 +265,8 @@ keystead-partition.workspace = true
 [dev-dependencies]
 keystead-api = {}
 ";
-    for (name, count) in [("node", 0), ("client", 1), ("raft", 1), ("stream", 1)] {
-        assert_eq!(upward_dependencies(name, manifest).len(), count, "{name}");
+    for (name, count) in [("grid/node", 0), ("protocols/client", 1), ("grid/raft", 1), ("stream/stream", 1)] {
+        assert_eq!(upward_dependencies(name, &manifest.parse().unwrap()).len(), count, "{name}");
     }
 }
 
@@ -357,6 +358,23 @@ fn code_map(document: &str) -> Vec<(String, BTreeSet<String>)> {
 }
 
 #[test]
+fn the_overview_names_every_crate_in_its_group() {
+    let document = std::fs::read_to_string(root().join("docs/ARCHITECTURE.md")).expect("the document");
+    let overview = document.split_once("\ncrates\n").expect("the overview").1;
+    let mut named = BTreeSet::new();
+    let mut group = "";
+    for line in overview.lines().take_while(|line| line.starts_with(' ')) {
+        let mut words = line.split_whitespace();
+        if !line.starts_with("   ") {
+            group = words.next().expect("the name of a group");
+        }
+        named.extend(words.map(|word| format!("{group}/{word}")));
+    }
+    let missing: Vec<_> = crate_names().into_iter().filter(|name| !named.contains(name)).collect();
+    assert!(missing.is_empty(), "docs/ARCHITECTURE.md lacks {missing:?}");
+}
+
+#[test]
 fn the_code_map_names_every_folder_and_nothing_else() {
     let document = std::fs::read_to_string(root().join("docs/ARCHITECTURE.md")).expect("the document");
     let map = code_map(&document);
@@ -367,9 +385,6 @@ fn the_code_map_names_every_folder_and_nothing_else() {
     expected.extend(["src/cli", "chaos-tests/src"].map(str::to_owned));
     let headings: BTreeSet<String> = map.iter().map(|(path, _)| path.clone()).collect();
     assert_eq!(headings, expected, "headings of the code map (left) and source folders (right)");
-    for name in crate_names() {
-        assert!(document.contains(&format!("`crates/{name}")), "the document does not name crates/{name}");
-    }
     for (path, names) in &map {
         let modules = folders_in(path, &program);
         let missing: Vec<_> = modules.difference(names).collect();

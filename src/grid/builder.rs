@@ -260,6 +260,7 @@ impl GridBuilder {
 
     /// Replaces the system ports, for example with the simulator's.
     #[must_use]
+    #[doc(hidden)]
     pub fn ports(mut self, ports: Ports) -> Self {
         self.ports = Some(ports);
         self

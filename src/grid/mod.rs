@@ -73,6 +73,7 @@ impl Grid {
     }
 
     /// The peer itself.
+    #[doc(hidden)]
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }

@@ -293,19 +293,16 @@ pub const fn lost_proposal() -> Option<Loss> {
 
 /// Whether a copy of the current step of a transaction is to arrive late, as it can after a retry.
 #[cfg(not(feature = "planted-bugs"))]
-#[doc(hidden)]
 #[inline(always)]
 pub const fn repeated_step() -> bool {
     false
 }
 
 /// How long a [`slow_call`] takes.
-#[doc(hidden)]
 pub const SLOW_CALL: std::time::Duration = std::time::Duration::from_millis(40);
 
 /// Whether the current task or script is to be slow. Otherwise user code takes no simulated time.
 #[cfg(not(feature = "planted-bugs"))]
-#[doc(hidden)]
 #[inline(always)]
 pub const fn slow_call() -> bool {
     false
@@ -313,7 +310,6 @@ pub const fn slow_call() -> bool {
 
 /// Whether this peer is to keep its copy of the metadata as it is.
 #[cfg(not(feature = "planted-bugs"))]
-#[doc(hidden)]
 #[inline(always)]
 pub const fn is_view_frozen(_: &str) -> bool {
     false
@@ -321,14 +317,12 @@ pub const fn is_view_frozen(_: &str) -> bool {
 
 /// Whether peers may look for a relay. Without one, a cut link stays cut.
 #[cfg(not(feature = "planted-bugs"))]
-#[doc(hidden)]
 #[inline(always)]
 pub const fn allows_relays() -> bool {
     true
 }
 
 #[cfg(feature = "planted-bugs")]
-#[doc(hidden)]
 pub use repeats::{allow_relays, allows_relays, freeze_views, is_view_frozen, repeat_steps, repeated_step, slow_call};
 
 #[cfg(feature = "planted-bugs")]

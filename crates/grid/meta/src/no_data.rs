@@ -23,7 +23,6 @@ pub fn mark() -> Extra {
 
 impl MemberRow {
     /// Whether it may hold replicas and vote.
-    #[doc(hidden)]
     pub fn holds_data(&self) -> bool {
         !self.extra.contains_key(MARK)
     }
@@ -31,26 +30,22 @@ impl MemberRow {
 
 impl MetaView {
     /// The members that may hold replicas and vote.
-    #[doc(hidden)]
     pub fn data_members(&self) -> impl Iterator<Item = &MemberRow> {
         self.members.values().map(|member| &member.row).filter(|row| row.holds_data())
     }
 
     /// The former members that held no data, as far as they are remembered.
-    #[doc(hidden)]
     pub fn removed_without_data(&self) -> impl Iterator<Item = &Versioned<RemovedRow>> {
         self.removed.values().filter(|removed| removed.row.extra.contains_key(MARK))
     }
 
     /// The members without data that take work from others: those that are not drained or leaving.
-    #[doc(hidden)]
     pub fn offered_without_data(&self) -> impl Iterator<Item = &MemberRow> {
         let rows = self.members.values().map(|member| &member.row);
         rows.filter(|row| !row.holds_data() && row.intent == MemberIntent::Active)
     }
 
     /// The members that hold no data.
-    #[doc(hidden)]
     pub fn members_without_data(&self) -> impl Iterator<Item = NodeId> {
         self.members.values().filter(|member| !member.row.holds_data()).map(|member| member.row.node)
     }

@@ -35,7 +35,6 @@ pub use lifecycle::assembly::NodeParts;
 pub use lifecycle::housekeeping::HousekeepingConfig;
 pub use lifecycle::node::{Ended, Node};
 pub use lifecycle::settings::NodeSettings;
-#[doc(hidden)]
 pub use replicas::resident::RELEASE_FREE_MEMORY;
 pub use routing::spans;
 pub use service::compute::{

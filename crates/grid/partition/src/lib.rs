@@ -31,7 +31,6 @@ pub use executor::cancelled::Cancelled;
 pub use executor::heat::{Heat, HeatReading};
 pub use fence::Fence;
 pub use keystead_base::types::HotKey;
-#[doc(hidden)]
 pub use keystead_storage::lsm::ReadAhead;
 pub use operations::jobs;
 pub use operations::overlay::{MapDirectory, Standing, View};
@@ -42,7 +41,6 @@ pub use operations::{check_entry, check_key};
 pub use sessions::{Admission, SessionLimits, Sessions};
 pub use state::capture::Capture;
 pub use state::cold::{Pinned, SweepCursor};
-#[doc(hidden)]
 pub use state::disk::open_store;
 pub use state::feed::{Compacted, Feed, FeedChange, FeedLimits, FeedPage, FeedPool};
 pub use state::indexes::MapSize;

@@ -277,7 +277,6 @@ impl Group {
     }
 
     /// Tells the replica whether its leader's node appears to have failed.
-    #[doc(hidden)]
     pub fn set_leader_suspected(&self, is_suspected: bool) {
         self.campaign.known().is_leader_suspected = is_suspected;
     }
@@ -332,7 +331,6 @@ impl Group {
     }
 
     /// When the replica may take part in an election again, if it has ever been bound.
-    #[doc(hidden)]
     pub fn promised_until(&self) -> Option<Instant> {
         self.network.promise().until()
     }

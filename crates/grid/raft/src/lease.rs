@@ -99,7 +99,6 @@ impl Lease {
 
 impl Group {
     /// Whether this replica asks its followers for a short promise.
-    #[doc(hidden)]
     pub fn set_short_promise(&self, is_short: bool) {
         self.lease_state.known().short = is_short.then(|| self.lease * 3 / 10);
     }

@@ -80,7 +80,6 @@ pub trait Machine: Send + Sync + 'static {
     fn snapshot(&self) -> Option<(SnapshotMeta, Arc<dyn SnapshotSource>)>;
 
     /// From how many rows on it wants a snapshot as [`SnapshotSource::files`], if at all.
-    #[doc(hidden)]
     fn takes_files_from(&self) -> Option<u64> {
         None
     }

@@ -37,7 +37,6 @@ pub trait SnapshotSource: Send + Sync + 'static {
     ///
     /// # Errors
     /// Disk errors; the scan continues instead.
-    #[doc(hidden)]
     fn files(self: Arc<Self>, _least_rows: u64) -> Result<Option<Arc<dyn SnapshotSource>>> {
         Ok(None)
     }

@@ -49,13 +49,11 @@ pub trait Rows {
 
     /// Whether these are the rows of all slots. A page is then in the slot of the entry that has its id, and that entry
     /// is read first.
-    #[doc(hidden)]
     fn spans_slots(&self) -> bool {
         false
     }
 
     /// Notes that the unit shows or stores [`Environment::now_ms`], other than in a key's expiry or a stream's id.
-    #[doc(hidden)]
     fn note_time_read(&self) {}
 }
 

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]
+#![allow(missing_docs, reason = "most public items serve only the crates above")]
 
 mod appended;
 mod args;
@@ -33,10 +34,8 @@ mod tests;
 mod tree;
 pub mod unit;
 
-#[doc(hidden)]
 pub use appended::Appended;
 pub use context::{Entry, Environment, Rows, Writes};
-#[doc(hidden)]
 pub use execute::execute_noting;
 pub use execute::{Outcome, execute};
 

@@ -96,7 +96,6 @@ impl Header {
 }
 
 /// The entry of a hash that has all its fields in the root.
-#[doc(hidden)]
 pub fn hash(fields: &std::collections::BTreeMap<String, String>) -> Bytes {
     let item = |(field, value): (&String, &String)| (key_of(field.as_bytes()).into(), value.clone().into());
     let mut items: Vec<Item> = fields.iter().map(item).collect();
@@ -106,7 +105,6 @@ pub fn hash(fields: &std::collections::BTreeMap<String, String>) -> Bytes {
 }
 
 /// The numbers of the pages directly below a page or a root, in order.
-#[doc(hidden)]
 pub fn pages_below(page: &Bytes) -> Vec<u64> {
     match matches!(page.first(), Some(1 | 3)).then(|| Node::decode(page.clone())) {
         Some(Some(Node::Branch(children))) => children.iter().map(|child| child.page).collect(),

@@ -56,7 +56,6 @@ impl Unit {
     }
 
     /// Whether it is one script or function.
-    #[doc(hidden)]
     pub fn is_script(&self) -> bool {
         matches!(&self.work, Work::Command(args) if table::find(args).is_ok_and(table::Spec::is_script))
     }
@@ -124,7 +123,6 @@ impl Unit {
 
 /// The long arguments that the commands of one batch have in common. Each run of a script has its whole source, so a few
 /// would otherwise fill a batch.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Repeated(Vec<Bytes>);
 

@@ -94,7 +94,6 @@ pub fn check_key(what: &str, key: &Bytes, limits: &Limits) -> Result<()> {
     check_size(what, key.len(), limits.max_key_bytes)
 }
 
-#[doc(hidden)]
 pub fn check_size(what: &str, bytes: usize, limit: usize) -> Result<()> {
     if bytes <= limit {
         return Ok(());
@@ -102,7 +101,6 @@ pub fn check_size(what: &str, bytes: usize, limit: usize) -> Result<()> {
     Err(Error::new(Code::TooLarge, format!("the {what} has {bytes} bytes; the limit is {limit}")))
 }
 
-#[doc(hidden)]
 pub fn value_to_wire(value: Value) -> v1::Value {
     v1::Value { codec: value_codec_to_wire(value.codec), schema: value.schema, data: value.data }
 }
@@ -112,7 +110,6 @@ pub(super) fn value_from_wire(value: v1::Value) -> Result<Value> {
 }
 
 /// Validates a value to write: it must be present, within the size limit and well-formed for a known codec.
-#[doc(hidden)]
 pub fn new_value(value: Option<v1::Value>, limits: &Limits) -> Result<Value> {
     let value = value_from_wire(value.ok_or_else(|| bad("the value is missing"))?)?;
     check_size("value", value.data.len(), limits.max_value_bytes)?;
@@ -127,7 +124,6 @@ pub fn new_value(value: Option<v1::Value>, limits: &Limits) -> Result<Value> {
     Ok(value)
 }
 
-#[doc(hidden)]
 pub fn stored_to_wire(stored: StoredValue) -> v1::StoredValue {
     v1::StoredValue {
         revision: stored.revision,
@@ -136,18 +132,15 @@ pub fn stored_to_wire(stored: StoredValue) -> v1::StoredValue {
     }
 }
 
-#[doc(hidden)]
 pub fn stored_from_wire(stored: v1::StoredValue) -> Result<StoredValue> {
     let value = stored.value.ok_or_else(|| bad("a stored value has no value"))?;
     Ok(StoredValue { revision: stored.revision, value: value_from_wire(value)?, expires_ms: stored.expires_ms })
 }
 
-#[doc(hidden)]
 pub fn payload_to_wire(payload: TaskPayload) -> v1::Payload {
     v1::Payload { codec: value_codec_to_wire(payload.codec), data: payload.data }
 }
 
-#[doc(hidden)]
 pub fn payload_from_wire(payload: Option<v1::Payload>) -> Result<TaskPayload> {
     let payload = payload.ok_or_else(|| bad("the payload is missing"))?;
     match value_codec_from_wire(payload.codec)? {

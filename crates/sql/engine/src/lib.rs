@@ -7,6 +7,8 @@
 //! The release profile does not optimise this crate. Work that is done for each row belongs in `keystead-sql-streaming`,
 //! behind a function that is not generic.
 
+#![allow(missing_docs, reason = "most public items serve only the crates above")]
+
 mod aggregates;
 pub mod batch;
 mod budget;

@@ -3,20 +3,18 @@
 //! It builds a dataflow from a stored [`plan::Plan`], and depends on neither DataFusion nor a SQL parser. That lets a
 //! build optimise it without optimising the planner. Programs use it through `keystead-sql`, which re-exports its API.
 
+#![allow(missing_docs, reason = "most public items serve only the crates above")]
+
 pub mod batch;
 pub mod dataflow;
-#[doc(hidden)]
 pub mod evolution;
 pub mod migrate;
-#[doc(hidden)]
 pub mod operators;
 pub mod plan;
-#[doc(hidden)]
 pub mod results;
 pub mod tables;
 #[cfg(test)]
 mod window_cases;
 
-#[doc(hidden)]
 pub use keystead_sql_types::{aggregates, budget};
 pub use keystead_sql_types::{data, expr, functions};

@@ -2,9 +2,9 @@
 //!
 //! Programs use it through `keystead-sql`, which re-exports its API.
 
-#[doc(hidden)]
+#![allow(missing_docs, reason = "most public items serve only the crates above")]
+
 pub mod aggregates;
-#[doc(hidden)]
 pub mod budget;
 pub mod data;
 pub mod expr;

@@ -71,7 +71,6 @@ fn check_no_restore(view: &MetaView) -> Result<()> {
     }
 }
 
-#[doc(hidden)]
 impl MetaView {
     /// Why no change towards the wanted count may begin.
     pub fn repartition_obstacle(&self) -> Option<Error> {

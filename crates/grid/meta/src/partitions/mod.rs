@@ -165,7 +165,6 @@ pub(super) fn guard(view: &MetaView) -> Result<RowChange> {
     store(view, view.partition_table())
 }
 
-#[doc(hidden)]
 impl MetaView {
     /// `None` while the grid has the partitions of its bootstrap, and nobody has asked for others.
     pub fn partition_table(&self) -> Option<&TableRow> {

@@ -40,7 +40,6 @@ pub(super) fn check_fit(view: &MetaView, partitions: u32) -> Result<()> {
     Err(Error::new(Code::ConditionFailed, format!("the shards of the pipeline {:?} have not been split", row.name)))
 }
 
-#[doc(hidden)]
 impl MetaView {
     /// The number of a pipeline's shards. Each lies within one partition.
     pub fn shards(&self, pipeline: &PipelineRow) -> u32 {

@@ -9,7 +9,6 @@ use tokio_util::sync::CancellationToken;
 /// A client may send calls until it has read the server's `GOAWAY`. Whatever answers them must therefore run until the
 /// connections have closed, even if no call is in flight when the shutdown begins.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Drain {
     pub(super) begun: CancellationToken,
     pub(super) ended: CancellationToken,

@@ -70,7 +70,6 @@ pub async fn serve_with(
 
 /// As [`serve_with`], for an owner that waits for the clients to leave. While `needs_login`, each request of a new
 /// connection carries its [`Seat`] as an extension.
-#[doc(hidden)]
 pub async fn serve_until_drained(
     mut listener: Box<dyn Listener>,
     acceptor: Acceptor,

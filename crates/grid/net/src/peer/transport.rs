@@ -181,7 +181,6 @@ impl PeerTransport {
     }
 
     /// Whether the lane's last attempt to connect to the node has failed. A new one changes that only when it ends.
-    #[doc(hidden)]
     pub fn has_failed(&self, node: NodeId, lane: Lane) -> bool {
         self.slots().nodes.get(&(node, Some(lane))).is_some_and(|slot| slot.has_failed())
     }
@@ -197,7 +196,6 @@ impl PeerTransport {
     }
 
     /// Disconnects from a node that will never return, and forgets its log positions too.
-    #[doc(hidden)]
     pub fn forget(&self, node: NodeId) {
         self.disconnect(node);
         self.context.positions.forget(node);
@@ -209,7 +207,6 @@ impl PeerTransport {
     }
 
     /// How many calls for one partition a connection may have in flight, by this node's configuration.
-    #[doc(hidden)]
     pub fn max_handlers_per_group(&self) -> usize {
         self.context.config.max_handlers_per_group
     }

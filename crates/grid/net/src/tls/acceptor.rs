@@ -99,7 +99,6 @@ impl Acceptor {
     }
 
     /// Seconds since the peer's certificate became valid, and until it expires; the latter is negative afterwards.
-    #[doc(hidden)]
     pub fn certificate_age_and_time_left(&self) -> Option<(i64, i64)> {
         let (certificate, now) = (self.state()?.certificates.certificate(), cert::now());
         Some((now - certificate.not_before, certificate.not_after - now))

@@ -81,12 +81,9 @@ pub struct Node {
     pub(crate) clock_watch: Arc<ClockWatch>,
     pub(crate) movement: Arc<Movement>,
     pub(crate) repartitions: Arc<crate::control::repartition::RepartitionStats>,
-    #[doc(hidden)]
     pub doctor: Arc<Doctor>,
     pub stats: Arc<Stats>,
-    #[doc(hidden)]
     pub tables: crate::admin::metrics::TableStats,
-    #[doc(hidden)]
     pub snapshots: keystead_transactions::snapshots::Snapshots,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) recover: Arc<Recover>,
@@ -97,7 +94,6 @@ pub struct Node {
     pub(crate) elections: Arc<Elections>,
     pub(crate) parking: Arc<Parking>,
     pub pipelines: Arc<Runtime>,
-    #[doc(hidden)]
     pub functions: Arc<crate::tasks::functions::FunctionCalls>,
     pub(crate) redis: Arc<crate::redis::Peers>,
     /// A handle to this node, for background work that outlives the call that started it.

@@ -64,7 +64,6 @@ pub trait GridService: ComputeService {
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream>;
 
     /// Takes a snapshot, and returns the entries of these maps in it, in pages.
-    #[doc(hidden)]
     async fn scan_snapshot(&self, _maps: Vec<String>, _prefix: Bytes) -> Result<SnapshotPages> {
         Err(Error::new(Code::ProtocolMismatch, "this peer does not support snapshots"))
     }
@@ -110,13 +109,11 @@ pub trait GridService: ComputeService {
     async fn pause(&self, wanted: Option<(String, bool)>) -> Result<Option<PauseInfo>>;
 
     /// The number of partitions, and the splits and merges in progress.
-    #[doc(hidden)]
     async fn partitioning(&self) -> Result<Partitioning> {
         Err(Error::new(Code::ProtocolMismatch, "this peer cannot split or merge partitions"))
     }
 
     /// Pins the number of partitions, or without one lets the grid choose it. Returns the resulting state.
-    #[doc(hidden)]
     async fn set_partitions(&self, _count: Option<u32>) -> Result<Partitioning> {
         self.partitioning().await
     }

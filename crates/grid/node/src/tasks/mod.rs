@@ -2,7 +2,6 @@
 
 pub(crate) mod broadcast;
 pub(crate) mod cancelling;
-#[doc(hidden)]
 pub mod functions;
 pub(crate) mod job_run;
 pub(crate) mod jobs;

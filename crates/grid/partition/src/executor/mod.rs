@@ -257,7 +257,6 @@ impl Executor {
     ///
     /// # Errors
     /// `DeadlineExceeded` if it would wait too long, `Overloaded` if it found no room, `ShuttingDown`.
-    #[doc(hidden)]
     pub async fn enqueue_in_turn(&self, job: QueuedJob) -> Result<()> {
         self.check_wait(&job)?;
         let job = match self.mailbox.try_send(Box::new(job)) {

@@ -43,43 +43,36 @@ pub trait MapDirectory: Send + Sync + 'static {
     }
 
     /// The slots of a group's partition, if they are known.
-    #[doc(hidden)]
     fn slots_of(&self, _group: GroupId) -> Option<RangeInclusive<u16>> {
         Some(0..=SLOTS - 1)
     }
 
     /// The way to the other partitions of a transaction.
-    #[doc(hidden)]
     fn links(&self) -> Option<Arc<dyn Links>> {
         None
     }
 
     /// How many partitions of this one's size would make up the grid. It gets that share of each map's limits.
-    #[doc(hidden)]
     fn count_of(&self, _group: GroupId) -> u32 {
         self.partitions()
     }
 
     /// Whether a split or merge has made the partition.
-    #[doc(hidden)]
     fn is_child(&self, _group: GroupId) -> bool {
         false
     }
 
     /// Whether a partition may serve. `seal` is the last change that has sealed it.
-    #[doc(hidden)]
     fn standing(&self, _group: GroupId, _seal: Option<u64>) -> Standing {
         Standing::Open
     }
 
     /// Subscribes to changes of the metadata.
-    #[doc(hidden)]
     fn changes(&self) -> Option<watch::Receiver<()>> {
         None
     }
 
     /// The way to the children of a split or merge.
-    #[doc(hidden)]
     fn courier(&self) -> Option<Arc<dyn Courier>> {
         None
     }

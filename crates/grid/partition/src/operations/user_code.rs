@@ -22,7 +22,6 @@ pub trait SlotView: Send + Sync + 'static {
     }
 
     /// Whether a task may use this slot because it has named one of its keys.
-    #[doc(hidden)]
     fn has_further_slot(&self, _slot: Slot) -> bool {
         false
     }
@@ -126,7 +125,6 @@ pub struct TaskOutcome {
 }
 
 /// The result of [`TaskRunner::run_until_slow`].
-#[doc(hidden)]
 pub struct FirstOutcomes {
     /// Those of the first calls.
     pub outcomes: Vec<TaskOutcome>,
@@ -142,7 +140,6 @@ pub trait TaskRunner: Send + Sync + 'static {
     async fn run(&self, view: Arc<dyn SlotView>, calls: Vec<TaskCall>) -> Vec<TaskOutcome>;
 
     /// As [`TaskRunner::run`], but may return during a slow call, if `may_detach` is true at that call's position.
-    #[doc(hidden)]
     async fn run_until_slow(
         &self,
         view: Arc<dyn SlotView>,

@@ -144,25 +144,21 @@ impl Memory {
     }
 
     /// The size for the caches of a [`Store`] under a limit.
-    #[doc(hidden)]
     pub fn cache_bytes(limit: Option<u64>) -> u64 {
         limit.map_or(UNLIMITED_CACHES, |limit| budget(limit) / CACHES.1 * CACHES.0)
     }
 
     /// Lets replicas move to disk. Call it once, before any is loaded.
-    #[doc(hidden)]
     pub fn keep_store(&self, store: Arc<Store>) {
         drop(self.store.set(store));
     }
 
     /// The files of the replicas on disk.
-    #[doc(hidden)]
     pub fn store(&self) -> Option<&Arc<Store>> {
         self.store.get()
     }
 
     /// Records whether a replica is moving to disk.
-    #[doc(hidden)]
     pub fn set_spilling(&self, is_spilling: bool) {
         self.is_spilling.store(is_spilling, Relaxed);
         self.made_room();
@@ -182,7 +178,6 @@ impl Memory {
     }
 
     /// Counts what the store's caches hold now.
-    #[doc(hidden)]
     pub fn measure_caches(&self) {
         let now = self.store().map_or(0, |store| store.cached_bytes());
         self.account(self.cached.swap(now, Relaxed) as usize, now as usize);
@@ -196,14 +191,12 @@ impl Memory {
 
     /// How many timers of one domain a stage holds for each shard on disk. With twelve shards, twice that many take
     /// about a thirtieth of the limit.
-    #[doc(hidden)]
     pub fn timer_window(&self) -> usize {
         (self.evict_above() >> 15).clamp(1, 16_384) as usize
     }
 
     /// Lends room for rows that are read ahead, a permit for each KiB. It may be less than is wanted. All loans together
     /// take a sixteenth of the limit, and at least 8 MiB.
-    #[doc(hidden)]
     pub fn lend_for_reading_ahead(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let kib = bytes.div_ceil(1 << 10).min(self.ahead.available_permits());
         self.ahead.clone().try_acquire_many_owned(kib as u32).ok()
@@ -216,7 +209,6 @@ impl Memory {
     }
 
     /// The replica that should move to disk now, if any.
-    #[doc(hidden)]
     pub fn next_to_spill(&self) -> Option<Arc<ReplicaState>> {
         let (bytes, largest) = self.replicas().into_iter().map(|it| (it.key_bytes(), it)).max_by_key(|it| it.0)?;
         // Files would save a nearly empty replica nothing.
@@ -224,7 +216,6 @@ impl Memory {
     }
 
     /// Waits until a replica on disk has been flushed.
-    #[doc(hidden)]
     pub async fn files_changed(&self) {
         self.files_changed.notified().await;
     }

@@ -252,7 +252,6 @@ impl ReplicaState {
     }
 
     /// Whether a child has applied all rows of its parents. The batches before that carry no revision.
-    #[doc(hidden)]
     pub fn is_filled(&self) -> bool {
         self.row_len(&rows::partition_row(rows::PartitionRow::Revision)).is_some()
     }

@@ -286,7 +286,6 @@ impl SharedLog {
     }
 
     /// How many consecutive writes have taken 200 ms or more, and when the last ended. `None` after a fast write.
-    #[doc(hidden)]
     pub fn slow_writes(&self) -> Option<(u32, Instant)> {
         *self.shared().slow.lock().unwrap_or_else(PoisonError::into_inner)
     }

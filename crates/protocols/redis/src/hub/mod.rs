@@ -24,7 +24,6 @@ const MAX_CURSORS: (usize, usize) = (16_384, 8 << 20);
 const MAX_SCRIPTS: usize = 65_536;
 
 /// The name of the setting that turns keyspace notifications on.
-#[doc(hidden)]
 pub const NOTIFICATIONS: &str = "notify-keyspace-events";
 
 /// A connection, as other connections reach it.
@@ -234,7 +233,6 @@ impl Hub {
 }
 
 /// What the peer learns about the grid's keys and settings.
-#[doc(hidden)]
 impl Hub {
     pub(crate) fn notifications(&self) -> Classes {
         Classes(self.notifications.load(Ordering::Relaxed))

@@ -80,13 +80,11 @@ pub trait Host: Send {
     fn execute(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send;
 
     /// Runs units of any slots, all in order.
-    #[doc(hidden)]
     fn execute_in_order(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send {
         self.execute(units)
     }
 
     /// As [`Host::wait`], for keys of several slots, each with a revision of its own.
-    #[doc(hidden)]
     fn wait_for_any(
         &mut self,
         _keys: &[(Bytes, u64)],
@@ -98,41 +96,34 @@ pub trait Host: Send {
     }
 
     /// Whether the last wait ended only for messages, and it is another connection's turn to try its command.
-    #[doc(hidden)]
     fn is_behind_others(&self) -> bool {
         false
     }
 
     /// Selects the wait queue of this consumer group or key type, until [`Host::stop_waiting`].
-    #[doc(hidden)]
     fn wait_in_group(&mut self, _group: &Bytes) {}
 
     /// Makes the later calls use a database.
-    #[doc(hidden)]
     fn select(&mut self, database: u8) -> impl Future<Output = Result<(), String>> + Send {
         async move { if database == 0 { Ok(()) } else { Err(UNSUPPORTED.to_owned()) } }
     }
 
     /// The number of keys in each database that has been used. Without `waits`, it fails soon if a partition is slow.
-    #[doc(hidden)]
     fn sizes(&mut self, _waits: bool) -> impl Future<Output = Result<Vec<(u8, u64)>, String>> + Send {
         async { Ok(vec![(0, self.size().await?)]) }
     }
 
     /// Deletes the keys of all databases.
-    #[doc(hidden)]
     fn clear_all(&mut self) -> impl Future<Output = Result<(), String>> + Send {
         self.clear()
     }
 
     /// A value that the grid keeps for all peers, and its revision.
-    #[doc(hidden)]
     fn setting(&mut self, _name: &str) -> impl Future<Output = Result<Option<(Bytes, u64)>, String>> + Send {
         async { Ok(None) }
     }
 
     /// Writes such a value if it still has the revision (0: it does not exist), and returns whether it had.
-    #[doc(hidden)]
     fn replace_setting(
         &mut self,
         _name: &str,
@@ -143,20 +134,17 @@ pub trait Host: Send {
     }
 
     /// Stores the classes of keyspace notifications, and gives them to the hubs of all peers.
-    #[doc(hidden)]
     fn set_notifications(&mut self, classes: &str) -> impl Future<Output = Result<(), String>> + Send {
         self.hub().set_notifications(classes.as_bytes());
         async { Ok(()) }
     }
 
     /// Returns once the hub is told of every later change, for as long as it [needs](Hub::needs_changes) them.
-    #[doc(hidden)]
     fn follow_changes(&mut self) -> impl Future<Output = Result<(), String>> + Send {
         async { Err(UNSUPPORTED.to_owned()) }
     }
 
     /// Gives channels and messages to the hubs of the other live peers.
-    #[doc(hidden)]
     fn publish_elsewhere(&mut self, _messages: &[(Bytes, Bytes)]) -> impl Future<Output = ()> + Send {
         async {}
     }

@@ -3,7 +3,6 @@
 //! Each function has one implementation, over [`Value`](crate::data::Value)s. Constant folding, batch queries and
 //! pipelines all run it.
 
-#[doc(hidden)]
 pub mod declarations;
 mod hex_constants;
 mod interruptible;

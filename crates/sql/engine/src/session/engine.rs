@@ -159,7 +159,6 @@ impl Engine {
     }
 
     /// Writes pushed rows. Returns the producer's next number, and how many rows were new.
-    #[doc(hidden)]
     pub fn push(&self, push: Push, caller: Arc<dyn Caller>) -> BoxFuture<'static, Result<[u64; 2]>> {
         let (reply, replied) = oneshot::channel();
         let spawned = self.admit(caller).map(Session::open).and_then(|session| {

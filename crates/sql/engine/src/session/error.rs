@@ -48,7 +48,6 @@ impl From<keystead_stream::Error> for Error {
 
 impl Error {
     /// The same error for the crates below this one.
-    #[doc(hidden)]
     pub fn lowered(self) -> keystead_stream::Error {
         keystead_stream::Error::new(self.kind, self.cause)
             .at(self.location)

@@ -100,7 +100,6 @@ pub trait Host: Send + Sync + 'static {
     async fn replace_object(&self, name: &str, old: Option<&str>, new: Option<&str>) -> Result<()>;
 
     /// Without it, tables are written only by pipelines.
-    #[doc(hidden)]
     fn store(&self) -> Option<&dyn super::Store> {
         None
     }
@@ -109,13 +108,11 @@ pub trait Host: Send + Sync + 'static {
     async fn launch(&self, name: &str, arguments: serde_json::Value) -> Result<()>;
 
     /// Launches a pipeline that runs a graph algorithm.
-    #[doc(hidden)]
     async fn launch_graph(&self, _name: &str, _arguments: serde_json::Value) -> Result<()> {
         Err(super::Error::invalid("this host runs no graph algorithms", ""))
     }
 
     /// Pushes events, numbered from `first`, to a source. Waits while the pipeline is behind, and fails with its error.
-    #[doc(hidden)]
     async fn feed(&self, _name: &str, _source: &str, _first: u64, _events: Vec<Bytes>, _is_last: bool) -> Result<()> {
         Err(super::Error::invalid("this host cannot push rows to a pipeline", ""))
     }
@@ -146,7 +143,6 @@ pub trait Host: Send + Sync + 'static {
     async fn cancel(&self, name: &str) -> Result<()>;
 
     /// As [`Host::cancel`], and returns warnings. With `keeps_saved`, the replication slots of its savepoint stay.
-    #[doc(hidden)]
     async fn remove(&self, name: &str, _keeps_saved: bool) -> Result<Vec<String>> {
         self.cancel(name).await.map(|()| Vec::new())
     }

@@ -38,7 +38,5 @@ pub(crate) use objects::Stored;
 pub(crate) use outcome::{Outcome, Rows};
 pub(crate) use statements::{Session, is_streamed};
 
-#[doc(hidden)]
 pub use functions::AppFunctions;
-#[doc(hidden)]
 pub use tables::Store;

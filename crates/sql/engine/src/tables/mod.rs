@@ -5,7 +5,6 @@ mod connectors;
 mod tests;
 
 pub(crate) use connectors::CONNECTORS;
-#[doc(hidden)]
 pub use keystead_sql_streaming::tables::secrets;
 #[cfg(test)]
 use keystead_sql_streaming::tables::values;

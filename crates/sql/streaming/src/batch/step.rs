@@ -86,7 +86,6 @@ impl Step {
         Step::new(&fragment.ok_or_else(unknown)?, functions)
     }
 
-    #[doc(hidden)]
     pub fn new(fragment: &Fragment, functions: &Functions) -> Result<Step> {
         let types: Vec<SqlType> = fragment.table.physical().iter().map(|column| column.ty.clone()).collect();
         let compile = |expr: &Expr| RowEvaluator::new(expr, &types, functions);

@@ -17,7 +17,6 @@ mod source;
 mod stage;
 mod steps;
 #[cfg(any(test, feature = "test-util"))]
-#[doc(hidden)]
 pub mod testing;
 mod vectorized;
 mod volatile;

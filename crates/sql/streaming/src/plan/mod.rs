@@ -3,11 +3,9 @@
 mod explain;
 mod routing;
 mod specs;
-#[doc(hidden)]
 pub mod zones;
 
 pub use explain::explain;
-#[doc(hidden)]
 pub use routing::order_key;
 pub use specs::*;
 
@@ -100,24 +98,21 @@ pub enum Op {
     Collect,
     /// Appends for each deadline whether the clock has reached it, and updates the row when that changes.
     Deadlines(Vec<Deadline>),
-    #[doc(hidden)]
     Process(Process),
-    #[doc(hidden)]
     SortedOver(SortedOver),
     /// Appends volatile values to each row, and the same ones to its retraction.
-    #[doc(hidden)]
     Stamp(Vec<Expr>),
     /// Appends the watermark that each row meets.
-    #[doc(hidden)]
     Watermark,
     /// Makes a column the event time. It is at most `lag_ms` before the present one.
-    #[doc(hidden)]
-    Retime { column: usize, lag_ms: u64 },
+    Retime {
+        column: usize,
+        lag_ms: u64,
+    },
 }
 
 impl Op {
     /// What it evaluates for its rows. A scan's watermark is not among them.
-    #[doc(hidden)]
     pub fn expressions(&self) -> Vec<&Expr> {
         match self {
             Op::Scan(scan) => scan.projection.iter().collect(),
@@ -132,7 +127,6 @@ impl Op {
     }
 
     /// Whether it is a stage of its own for the functions of workers.
-    #[doc(hidden)]
     pub fn runs_in_workers(&self) -> bool {
         match self {
             Op::Calc { filter, projection } => projection.iter().chain(filter).any(Expr::calls_workers),
@@ -143,7 +137,6 @@ impl Op {
 
 /// A worker's process function. A row of its output has the keys, a column for each of the function's outputs, of which
 /// one is not `NULL`, and its event time.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Process {
     pub function: Signature,
@@ -158,7 +151,6 @@ pub struct Process {
 }
 
 /// `OVER` in any order and over any input. Its output is the input's columns, then the calls, and is updating.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SortedOver {
     pub keys: Vec<usize>,
@@ -170,7 +162,6 @@ pub struct SortedOver {
 }
 
 /// A frame, by the distances of its ends from the current row. `None` is unbounded.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     pub unit: SpanUnit,
@@ -178,7 +169,6 @@ pub struct Span {
     pub end: Option<i64>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SpanUnit {

@@ -3,29 +3,22 @@
 //! The connectors to other systems are crates of their own, which the caller passes in as [`Connectors`].
 
 pub(crate) mod cdc;
-#[doc(hidden)]
 pub mod changelog;
 mod connectors;
-#[doc(hidden)]
 pub mod derived;
 mod lookup;
-#[doc(hidden)]
 pub mod managed;
 mod normalize;
-#[doc(hidden)]
 pub mod secrets;
 mod sink;
 mod source;
 mod upserts;
-#[doc(hidden)]
 pub mod writers;
 
 pub use connectors::Connectors;
-#[doc(hidden)]
 pub use connectors::feed;
 pub use connectors::keystead::MapFormat;
 #[cfg(any(test, feature = "test-util"))]
-#[doc(hidden)]
 pub use connectors::values::values;
 pub use keystead_connectors::sql::{Capabilities, Table};
 pub(crate) use lookup::lookup;
@@ -39,7 +32,6 @@ use keystead_stream::Result;
 use secrets::Resolver;
 
 /// Whether an option has a secret that listings must not show.
-#[doc(hidden)]
 pub fn holds_secret(name: &str, value: &str) -> bool {
     options::redact(name, value) != value
 }

@@ -89,7 +89,6 @@ pub fn parse_text(text: &str, ty: &SqlType) -> Result<Value> {
 }
 
 /// The start of a user's text, escaped, for an error message.
-#[doc(hidden)]
 pub fn quoted(text: &str) -> String {
     match text.char_indices().nth(QUOTED) {
         Some((end, _)) => format!("{:?}...", &text[..end]),

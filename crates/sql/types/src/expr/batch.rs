@@ -21,13 +21,11 @@ use std::sync::Arc;
 
 impl RowEvaluator {
     /// The values for the rows of `mask`. It fails if [`RowEvaluator::eval`] fails for any of them.
-    #[doc(hidden)]
     pub fn eval_batch(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<ArrayRef> {
         self.0.array(columns, mask)
     }
 
     /// The rows of `mask` for which a condition is true.
-    #[doc(hidden)]
     pub fn test_batch(&self, columns: &[ArrayRef], mask: &BooleanBuffer) -> Result<BooleanBuffer> {
         Ok(rows_with(&self.0.array(columns, mask)?, true, mask))
     }

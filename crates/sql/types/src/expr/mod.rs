@@ -1,6 +1,5 @@
 //! Scalar expressions: their stored form and their evaluation.
 
-#[doc(hidden)]
 pub mod batch;
 mod lists;
 pub(crate) mod node;

@@ -30,7 +30,6 @@ impl RowEvaluator {
     }
 
     /// The values of several expressions for a row, which must fit the budget together.
-    #[doc(hidden)]
     pub fn eval_all(all: &[RowEvaluator], row: &[Value]) -> Result<Row> {
         let mut held = Held::default();
         all.iter().map(|each| each.eval(row).and_then(|value| held.add_value(&value).map(|()| value))).collect()
@@ -38,7 +37,6 @@ impl RowEvaluator {
 
     /// As [`RowEvaluator::eval`], into a value whose string is reused.
     #[inline]
-    #[doc(hidden)]
     pub fn eval_into(&self, row: &[Value], into: &mut Value) -> Result<()> {
         if let Operation::Column(at) = self.0.operation {
             return row.get(at).map(|value| into.set(value)).ok_or_else(too_short);

@@ -20,7 +20,6 @@ pub enum Expr {
 
 impl Expr {
     /// Types a call of a function or operator, and casts its arguments to what it takes.
-    #[doc(hidden)]
     pub fn call(name: &str, arguments: Vec<Expr>, input: &[SqlType], functions: &Functions) -> Result<Expr> {
         if let Some(declared) = functions.declared().get(name) {
             let arguments = declared.convert(arguments, input, &declared.parameters)?;
@@ -37,7 +36,6 @@ impl Expr {
     }
 
     /// Casts it, unless it has that type.
-    #[doc(hidden)]
     pub fn cast(self, input: &[SqlType], to: &SqlType) -> Result<Expr> {
         let from = self.ty(input);
         if from == *to {
@@ -51,13 +49,11 @@ impl Expr {
     }
 
     /// Both conditions.
-    #[doc(hidden)]
     pub fn and(self, other: Expr) -> Expr {
         Expr::Call("and".to_owned(), [self.conjuncts(), other.conjuncts()].concat(), SqlType::Boolean)
     }
 
     /// The conditions that `AND` joins.
-    #[doc(hidden)]
     pub fn conjuncts(self) -> Vec<Expr> {
         match self {
             Expr::Call(name, arguments, _) if name == "and" => {
@@ -67,7 +63,6 @@ impl Expr {
         }
     }
 
-    #[doc(hidden)]
     pub fn constant(&self) -> Option<&Value> {
         if let Expr::Literal(value, _) = self { Some(value) } else { None }
     }
@@ -109,13 +104,11 @@ impl Expr {
     }
 
     /// The functions of workers that it calls.
-    #[doc(hidden)]
     pub fn worker_calls(&self) -> Vec<&str> {
         let Expr::Call(name, arguments, _) = self else { return Vec::new() };
         arguments.iter().flat_map(Expr::worker_calls).chain(name.strip_prefix(workers::STORED)).collect()
     }
 
-    #[doc(hidden)]
     pub fn calls_workers(&self) -> bool {
         matches!(self, Expr::Call(name, arguments, _)
             if name.starts_with(workers::STORED) || arguments.iter().any(Expr::calls_workers))

@@ -3,9 +3,7 @@
 //! Each function has one implementation, over [`Value`]s. Constant folding, batch queries and pipelines all run it.
 
 pub(crate) mod arithmetic;
-#[doc(hidden)]
 pub mod cast;
-#[doc(hidden)]
 pub mod clock;
 mod collections;
 mod encodings;
@@ -17,10 +15,8 @@ mod library;
 mod like;
 mod logic;
 mod math;
-#[doc(hidden)]
 pub mod pairwise;
 mod patterns;
-#[doc(hidden)]
 pub mod postgres;
 mod printf;
 mod random;
@@ -30,9 +26,7 @@ mod strings;
 mod temporal;
 mod time_text;
 mod to_char;
-#[doc(hidden)]
 pub mod workers;
-#[doc(hidden)]
 pub mod zones;
 
 pub(crate) use site::{Args, Kernel};
@@ -143,7 +137,6 @@ pub struct Functions {
 }
 
 /// Gives the current value of one of a grid's secrets. May block.
-#[doc(hidden)]
 pub type ReadSecret = Arc<dyn Fn(&str) -> Result<String> + Send + Sync>;
 
 impl fmt::Debug for Functions {
@@ -152,23 +145,19 @@ impl fmt::Debug for Functions {
     }
 }
 
-#[doc(hidden)]
 pub fn is_volatile(name: &str) -> bool {
     clock::FUNCTIONS.iter().any(|function| function.names.contains(&name))
 }
 
-#[doc(hidden)]
 pub fn is_clock(name: &str) -> bool {
     matches!(name, "now" | "proctime")
 }
 
-#[doc(hidden)]
 pub fn is_infix(name: &str) -> bool {
     matches!(name, "and" | "or") || !name.starts_with(|first: char| first.is_ascii_alphabetic())
 }
 
 /// Whether a function of an embedder or worker may take this name from a built-in one.
-#[doc(hidden)]
 pub fn yields(name: &str) -> bool {
     aggregates::LATER.contains(&name)
         || library::all().any(|function| function.yields && function.names.contains(&name))
@@ -254,7 +243,6 @@ impl Functions {
     }
 
     /// Whether an embedder or a worker has a function of this name.
-    #[doc(hidden)]
     pub fn is_users(&self, name: &str) -> bool {
         self.registered.contains_key(name) || self.declared().contains_key(name)
     }
@@ -270,30 +258,25 @@ impl Functions {
     }
 
     /// The functions for a batch query, in which the clock stands still.
-    #[doc(hidden)]
     pub fn at(&self, now: Timestamp) -> Functions {
         Functions { now: Some(now), ..self.clone() }
     }
 
     /// The same with a grid's secrets. No function reads them: this is how they reach the connectors of a plan.
-    #[doc(hidden)]
     pub fn with_secrets(&self, secrets: ReadSecret) -> Functions {
         Functions { secrets: Some(secrets), ..self.clone() }
     }
 
-    #[doc(hidden)]
     pub fn secrets(&self) -> Option<&ReadSecret> {
         self.secrets.as_ref()
     }
 
     /// Whether the clock stands still.
-    #[doc(hidden)]
     pub fn has_fixed_clock(&self) -> bool {
         self.now.is_some()
     }
 
     /// The embedders' aggregate functions, each with its name and the types of its arguments and its result.
-    #[doc(hidden)]
     pub fn aggregates(&self) -> impl Iterator<Item = (&str, &[SqlType], &SqlType, &Arc<dyn AggregateFunction>)> {
         self.registered.iter().filter_map(|(name, Registered { arguments, result, code })| match code {
             Code::Aggregate(function) => Some((name.as_str(), &arguments[..], result, function)),
@@ -301,7 +284,6 @@ impl Functions {
         })
     }
 
-    #[doc(hidden)]
     pub fn scalar_names(&self) -> impl Iterator<Item = &str> {
         let registered = self.registered.iter().filter(|(_, function)| matches!(function.code, Code::Scalar(_)));
         let declared = self.declared().iter().filter(|(_, it)| it.kind != workers::FunctionKind::Aggregate);
@@ -314,7 +296,6 @@ impl Functions {
             .chain(["cast", "try_cast"])
     }
 
-    #[doc(hidden)]
     pub fn has_scalar(&self, name: &str) -> bool {
         self.scalar_names().any(|known| known == name)
     }
@@ -330,7 +311,6 @@ impl Functions {
     }
 
     /// The types that a call casts its arguments to.
-    #[doc(hidden)]
     pub fn parameters(&self, name: &str, arguments: &[Expr], input: &[SqlType]) -> Result<Vec<SqlType>> {
         if let Some(declared) = self.declared().get(name) {
             return Ok(declared.parameters.iter().map(|parameter| parameter.ty.clone()).collect());

@@ -91,7 +91,6 @@ pub(super) struct Remote {
     refuses_calls: bool,
 }
 
-#[doc(hidden)]
 impl Functions {
     pub fn with_workers(&self, workers: Arc<dyn Workers>) -> Functions {
         Functions { remote: Remote { workers: Some(workers), ..self.remote.clone() }, ..self.clone() }

@@ -76,7 +76,6 @@ fn family(key: &[u8]) -> Option<&[u8]> {
 ///
 /// # Errors
 /// `DiskFailed`.
-#[doc(hidden)]
 pub fn open_store(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: u64) -> Result<Arc<Store>> {
     Store::open(disk, dir, cache_bytes, family)
 }

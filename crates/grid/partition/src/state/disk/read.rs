@@ -125,7 +125,6 @@ impl ReplicaState {
     ///
     /// # Errors
     /// As [`ReplicaState::get`].
-    #[doc(hidden)]
     pub fn read_ahead(&self, rows: Vec<Bytes>, most_bytes: usize) -> Result<Option<ReadAhead>> {
         let batch = Batch::new(rows);
         let Some(mut ahead) = self.read().disk.as_ref().map(|disk| disk.tree.read_ahead(batch)) else {
@@ -176,7 +175,6 @@ impl ReplicaState {
     ///
     /// # Errors
     /// If the replica is not on disk, or cannot be read.
-    #[doc(hidden)]
     pub fn timers_from(&self, position: &[u8], limit: usize) -> Result<Vec<Bytes>> {
         let from = [&[TIMERS], position].concat();
         let range = with_prefix(&from[..from.len().min(6)], Bound::Included(&from));

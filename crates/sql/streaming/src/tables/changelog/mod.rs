@@ -39,7 +39,6 @@ pub(super) fn is_binlog(table: &Table) -> bool {
 }
 
 /// A warning for a scan whose retractions differ from their rows, because each has the metadata of its own event.
-#[doc(hidden)]
 pub fn warning(op: &Op) -> Option<String> {
     let Op::Scan(Scan { table, read, .. }) = op else { return None };
     let varies = |key: &str| is_of_format(table, key) && (key.ends_with("timestamp") || key.ends_with("properties"));

@@ -73,7 +73,6 @@ impl MapFormat {
     }
 
     /// The formats of its keys and values.
-    #[doc(hidden)]
     pub fn formats(&self) -> (KeyFormat, MapCodec) {
         (self.key_format, self.codec)
     }
@@ -84,7 +83,6 @@ impl MapFormat {
     }
 
     /// Refuses an entry that would lose something if its row were written back.
-    #[doc(hidden)]
     pub fn check_declared(&self, key: &[u8], codec: MapCodec, value: &[u8]) -> Result<()> {
         let converted = (codec == MapCodec::Msgpack).then(|| msgpack::to_json(value)).transpose()?;
         let json = serde_json::from_slice(converted.as_deref().unwrap_or(value)).unwrap_or(Json::Null);
@@ -101,7 +99,6 @@ impl MapFormat {
     }
 
     /// An updated entry in which the other fields are as they were, although their columns may have rounded them.
-    #[doc(hidden)]
     pub fn keep_unassigned(&self, key: &[u8], old: &[u8], new: &[u8], assigned: &[usize]) -> Result<Vec<u8>> {
         if self.is_raw {
             return Ok(new.to_vec());
@@ -129,14 +126,12 @@ impl MapFormat {
     }
 
     /// Whether several keys may be read as the same values.
-    #[doc(hidden)]
     pub fn has_loose_keys(&self) -> bool {
         self.key_format == KeyFormat::Json
             || self.key_format == KeyFormat::Utf8 && self.key.iter().any(|at| self.columns[*at].ty != SqlType::String)
     }
 
     /// Enforces `NOT NULL`.
-    #[doc(hidden)]
     pub fn check_null(value: &Value, column: &Column) -> Result<()> {
         if value.is_null() && !column.nullable {
             return Err(
@@ -183,7 +178,6 @@ impl MapFormat {
     }
 
     /// The row of an entry that is gone: its key's columns, and `NULL` in the others.
-    #[doc(hidden)]
     pub fn row_of_key(&self, key: &[u8]) -> Result<Row> {
         let (mut row, parts) = (vec![Value::Null; self.columns.len()], self.read_key(key));
         self.key
@@ -194,7 +188,6 @@ impl MapFormat {
     }
 
     /// A key as text that no other key of the map has.
-    #[doc(hidden)]
     pub fn show_key(&self, key: &[u8]) -> String {
         match (self.key_format, str::from_utf8(key)) {
             (KeyFormat::I64 | KeyFormat::U64, _) => self.key_format.show(key),
@@ -253,7 +246,6 @@ impl MapFormat {
     }
 
     /// Writes the value of a row's entry.
-    #[doc(hidden)]
     pub fn encoder(&self, table: &Table) -> Encode {
         let (encode, columns) = (self.unchecked_encoder(table), self.columns.clone());
         if !table.is_managed {

@@ -16,14 +16,12 @@ type Plain<'a> = &'a dyn Fn(&str, Vec<Expr>) -> Result<Expr>;
 
 impl Functions {
     /// The functions for planning in a session's zone. Evaluation does not depend on it.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_zone(&self, zone: Option<Zone>) -> Functions {
         Functions { zone, ..self.clone() }
     }
 
     /// `None` is UTC.
-    #[doc(hidden)]
     pub fn zone(&self) -> Option<Zone> {
         self.zone
     }

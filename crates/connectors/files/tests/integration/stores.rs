@@ -79,7 +79,7 @@ fn hdfs_files_go_out_and_come_back_once() {
 
 #[test]
 fn a_store_that_is_down_is_waited_for_and_file_urls_are_paths() {
-    let url = super::http::scripted(|_, _| (503, serde_json::Value::Null));
+    let url = keystead_connectors::testing::http::scripted(|_, _| (503, serde_json::Value::Null));
     let mut urls = vec![format!("s3://b/d?endpoint={url}&access_key_id=me&secret_access_key=hunter2&retries=0")];
     if cfg!(feature = "hdfs") {
         urls.push(format!("{}/d?delegation=hunter2&retries=0", url.replace("http", "webhdfs")));
@@ -99,7 +99,8 @@ fn a_store_that_is_down_is_waited_for_and_file_urls_are_paths() {
 
 fn scripted_store(answer: impl FnMut(&str, &str) -> (u16, serde_json::Value) + Send + 'static) -> Store {
     let options = "region=test&access_key_id=test-id&secret_access_key=test-secret&retries=0";
-    Store::open(&format!("s3://bucket?endpoint={}&{options}", super::http::scripted(answer))).unwrap()
+    Store::open(&format!("s3://bucket?endpoint={}&{options}", keystead_connectors::testing::http::scripted(answer)))
+        .unwrap()
 }
 
 #[test]

@@ -170,7 +170,7 @@ impl Group {
         }
         let watched = Watched::new(config.witness.as_ref(), group, replica);
         let log = log.watched(watched.clone());
-        let adapter = MachineAdapter::new(machine.clone(), watched);
+        let adapter = MachineAdapter::new(machine.clone(), log.clone(), watched);
         let apply_gate = adapter.gate.clone();
         let raft = Raft::new(replica, config.openraft(group)?, network.clone(), log.clone(), adapter)
             .await

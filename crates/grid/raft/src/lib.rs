@@ -18,6 +18,7 @@ mod machine;
 pub mod network;
 mod parking;
 mod promise;
+mod read_ahead;
 mod rpc_codec;
 mod runtime;
 mod snapshot;

@@ -4,6 +4,7 @@
 use super::log_codec::{
     decode_entry, decode_entry_id, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote,
 };
+use super::read_ahead::ReadAhead;
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use super::witness::{LogPosition, ReplicaEvent, Watched, voters_of};
 use bytes::Bytes;
@@ -31,12 +32,13 @@ pub struct LogStore {
     watched: Watched,
     /// Start index of the last replication read. openraft has one reader per follower.
     last_read: Option<u64>,
+    read_ahead: ReadAhead,
 }
 
 impl LogStore {
     /// The store over a replica's log.
     pub fn new(log: GroupLog) -> Self {
-        LogStore { log, watched: Watched::default(), last_read: None }
+        LogStore { log, watched: Watched::default(), last_read: None, read_ahead: ReadAhead::default() }
     }
 
     /// Attaches a witness.
@@ -64,6 +66,29 @@ impl LogStore {
     pub(super) async fn entries(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let found = self.log.read(start..end, max_bytes).await.map_err(to_io)?;
         found.iter().map(|(_, bytes)| decode_entry(bytes)).collect()
+    }
+
+    /// Reads committed entries, some perhaps without their payload: see [`ReadAhead`].
+    async fn read_ahead(&self, mut start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        while start < end {
+            let found = self.entries(start, end, READ_BYTES).await?;
+            let Some(last) = found.last() else { break };
+            start = last.index() + 1;
+            entries.extend(found.into_iter().map(|entry| self.read_ahead.admit(entry)));
+        }
+        Ok(entries)
+    }
+
+    /// An entry of [`RaftLogReader::entries_stream`] with its payload, to be applied now.
+    pub(super) async fn with_payload(&self, entry: Entry) -> io::Result<Entry> {
+        if !self.read_ahead.release(&entry) {
+            return Ok(entry);
+        }
+        let index = entry.index();
+        let stored = self.entries(index, index + 1, READ_BYTES).await?.pop();
+        let stored = stored.filter(|stored| stored.log_id == entry.log_id);
+        stored.ok_or_else(|| to_io(Error::new(Code::CorruptLog, format!("the committed entry {index} is gone"))))
     }
 }
 
@@ -107,7 +132,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
-        let mut items = match self.entries(start, end, usize::MAX).await {
+        let mut items = match self.read_ahead(start, end).await {
             Ok(entries) => entries.into_iter().map(Ok).collect(),
             Err(error) => vec![Err(error)],
         };

@@ -1,6 +1,7 @@
 //! Adapts openraft's state machine interface to [`Machine`], which a group's owner implements: applying committed
 //! entries, checkpoints and snapshots.
 
+use super::log_store::LogStore;
 use super::snapshot::{Chunk, SnapshotData, SnapshotSource};
 use super::spool::SnapshotChunks;
 use super::types::{Entry, EntryPayload, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
@@ -122,13 +123,14 @@ impl ApplyGate {
 /// openraft's state machine over a [`Machine`].
 pub struct MachineAdapter {
     machine: Arc<dyn Machine>,
+    log: LogStore,
     watched: Watched,
     pub(super) gate: ApplyGate,
 }
 
 impl MachineAdapter {
-    pub(super) fn new(machine: Arc<dyn Machine>, watched: Watched) -> Self {
-        MachineAdapter { machine, watched, gate: ApplyGate::default() }
+    pub(super) fn new(machine: Arc<dyn Machine>, log: LogStore, watched: Watched) -> Self {
+        MachineAdapter { machine, log, watched, gate: ApplyGate::default() }
     }
 
     fn apply_entry(&self, entry: &Entry) -> Result<Outcome> {
@@ -158,6 +160,12 @@ impl RaftStateMachine<TypeConfig> for MachineAdapter {
             if self.gate.if_open(|| self.machine.must_wait()) == Some(true) {
                 self.machine.wait().await;
             }
+            let entry = match self.log.with_payload(entry).await {
+                Ok(entry) => entry,
+                // The log of a stopped replica may be gone.
+                Err(_) if self.gate.if_open(|| ()).is_none() => continue,
+                Err(error) => return Err(error),
+            };
             if let EntryPayload::Normal(payload) = &entry.payload
                 && self.machine.must_prepare()
             {

@@ -1,5 +1,5 @@
 //! The wire format of errors: a version byte, then in MessagePack the code number, message, location, remedy, leader
-//! and the sequence number to resend from. An unknown code is decoded as `Internal`, with its number in
+//! and, if present, the sequence number to resend from. An unknown code is decoded as `Internal`, with its number in
 //! the message.
 
 use bytes::Bytes;
@@ -10,7 +10,15 @@ use std::borrow::Cow;
 const VERSION: u8 = 1;
 
 #[derive(Serialize, Deserialize)]
-struct Fields<'a>(u16, Cow<'a, str>, Cow<'a, str>, Cow<'a, str>, Option<Cow<'a, str>>, Option<u64>);
+struct Fields<'a>(
+    u16,
+    Cow<'a, str>,
+    Cow<'a, str>,
+    Cow<'a, str>,
+    Option<Cow<'a, str>>,
+    // Omitted when absent: older peers wrote all errors that way and can therefore read most of ours.
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<u64>,
+);
 
 /// Encodes an error for another peer.
 pub fn encode_error(error: &Error) -> Bytes {
@@ -50,7 +58,7 @@ mod tests {
     #[test]
     fn the_format_is_fixed() {
         let error = Error::new(Code::NotLeader, "a").at("b").remedy("c").leader("d");
-        let golden: &[u8] = &[1, 0x96, 0xCD, 0x0B, 0xB9, 0xA1, b'a', 0xA1, b'b', 0xA1, b'c', 0xA1, b'd', 0xC0];
+        let golden: &[u8] = &[1, 0x95, 0xCD, 0x0B, 0xB9, 0xA1, b'a', 0xA1, b'b', 0xA1, b'c', 0xA1, b'd'];
         assert_eq!(encode_error(&error), golden);
         assert_eq!(decode_error(golden), error);
         let resend = Error { leader: None, ..error }.resend_from(7);
@@ -61,7 +69,7 @@ mod tests {
 
     #[test]
     fn an_unknown_code_keeps_its_number_and_sentence() {
-        let future: &[u8] = &[1, 0x96, 0xCD, 0x1F, 0x40, 0xA1, b'a', 0xA0, 0xA0, 0xC0, 0xC0];
+        let future: &[u8] = &[1, 0x95, 0xCD, 0x1F, 0x40, 0xA1, b'a', 0xA0, 0xA0, 0xC0];
         let error = decode_error(future);
         assert_eq!((error.code, error.what.as_str()), (Code::Internal, "KS8000: a"));
     }

@@ -142,6 +142,32 @@ async fn a_store_is_the_same_after_a_restart() {
 }
 
 #[tokio::test]
+async fn entries_that_wait_to_be_applied_hold_a_bounded_number_of_bytes() {
+    const SIZE: usize = 1 << 20;
+    let dir = tempfile::tempdir().expect("directory");
+    let mut store = LogStore::new(open(&dir).register(GroupId(1), 7).await.expect("registers"));
+    let written = entries(3, 0..20, SIZE);
+    append(&mut store, written.clone()).await;
+    let payload_bytes = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(payload) => payload.0.len(),
+        _ => 0,
+    };
+    // The second round shows that applying gives the budget back.
+    for _ in 0..2 {
+        let mut waiting = Vec::new();
+        for range in [0..1, 1..2, 2..15, 15..20] {
+            let read: Vec<_> = store.entries_stream(range).await.collect().await;
+            waiting.extend(read.into_iter().map(|entry| entry.expect("reads")));
+        }
+        assert_eq!(waiting.len(), written.len());
+        assert_eq!(waiting.iter().map(payload_bytes).sum::<usize>(), crate::read_ahead::MAX_READ_AHEAD_BYTES);
+        for (entry, expected) in waiting.into_iter().zip(&written) {
+            assert_eq!(store.with_payload(entry).await.expect("reads"), *expected);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_witness_observes_log_and_vote_changes() {
     use crate::{ReplicaEvent, Witness};
     use openraft::storage::RaftLogStorageExt;

@@ -122,9 +122,9 @@ impl WatchBuilder {
     }
 
     /// Binds the tokens to the grid's history: a grid that was restored to before a token, or another grid, refuses it
-    /// with `InvalidToken` even if it has reached the same revisions. Use it for tokens that are stored. Their
-    /// `positions` have three more entries, under the highest partition numbers. Writes that a single partition lost
-    /// in `keystead recover` are not detected once it has reached the token's revision again.
+    /// with `InvalidToken` even if it has reached the same revisions. Use it for tokens that are stored.
+    /// Writes that a single partition lost in `keystead recover` are not detected once it has reached the token's
+    /// revision again.
     #[must_use]
     pub fn bind_tokens(mut self) -> Self {
         self.bind_tokens = true;

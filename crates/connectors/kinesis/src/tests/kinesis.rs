@@ -2,7 +2,7 @@
 
 use crate::{FromKinesis, Kinesis, KinesisRecord, KinesisShards, KinesisStart, KinesisWriter, ToKinesis};
 use keystead_connectors::testing::http::{curl, scripted};
-use keystead_connectors::testing::{batch, next, now, take, unique};
+use keystead_connectors::testing::{batch, next, now, publish_rest, take, unique};
 use keystead_stream::{ErrorKind, Next, Result, Sink, Source, SplitReader, Timestamp};
 use keystead_testkit::require_server as server;
 use serde_json::{Value, json};
@@ -209,6 +209,6 @@ fn records_beyond_the_limits_are_named() {
     let endpoint = scripted(|_, _| (200, json!({ "Records": [{ "SequenceNumber": "1", "ShardId": "s" }] })));
     let record = |(key, bytes): &(&str, usize)| Ok(KinesisRecord::new(Some((*key).into()), vec![0; *bytes]));
     let sink = ToKinesis::new(KinesisWriter::new(stream(&endpoint, "s")), record);
-    let refused = super::publish_rest(&sink, &batch("p", 0), vec![("", 1), ("a", 1), ("b", 1 << 20)]);
+    let refused = publish_rest(&sink, &batch("p", 0), vec![("", 1), ("a", 1), ("b", 1 << 20)]);
     assert_eq!(refused, [("", 1), ("b", 1 << 20)]);
 }

@@ -16,7 +16,7 @@ struct Fields<'a>(
     Cow<'a, str>,
     Cow<'a, str>,
     Option<Cow<'a, str>>,
-    // Omitted when absent: older peers wrote all errors that way and can therefore read most of ours.
+    // Omitted when absent. A refused handshake has no such field, and must be readable in every protocol version.
     #[serde(default, skip_serializing_if = "Option::is_none")] Option<u64>,
 );
 

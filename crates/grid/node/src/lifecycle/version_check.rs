@@ -48,12 +48,12 @@ pub(super) async fn check(ports: &Ports, settings: &NodeSettings) -> Result<()> 
     judge(grid, &answers).map_err(|error| error.at(settings.data.display().to_string()))
 }
 
-/// The addresses of the grid's members, or of its founders if the directory has no metadata.
+/// The addresses of the grid's members and founders. The founders count too, because the metadata may be incomplete.
 async fn stored_addresses(ports: &Ports, settings: &NodeSettings, identity: &Identity) -> Result<Vec<String>> {
     let (disk, data) = (ports.disk.clone(), settings.data.clone());
     let read = move || migrate::member_addresses(&*disk, &data);
-    let mut addresses = run_on(&ports.threads, ThreadKind::Backend, read).await?;
-    if let Some(record) = identity.record.as_ref().filter(|_| addresses.is_empty()) {
+    let mut addresses = run_on(&ports.threads, ThreadKind::Backend, read).await??;
+    if let Some(record) = &identity.record {
         addresses.extend(record.founders.iter().map(|founder| founder.address.clone()));
     }
     Ok(addresses)

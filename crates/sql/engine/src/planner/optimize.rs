@@ -5,7 +5,7 @@
 
 use super::errors::explain_error;
 use super::passes;
-use super::rules::corrected;
+use super::rules::{corrected, keeping_false_filters};
 use super::subqueries::SubqueriesToJoins;
 use crate::budget::metered_rules;
 use datafusion::common::config::ConfigOptions;
@@ -34,7 +34,7 @@ pub(super) fn optimize(plan: LogicalPlan) -> Result<LogicalPlan> {
         Arc::new(EliminateOuterJoin::new()),
     ];
     if inlined_sizes(&plan).is_some() {
-        rules.push(Arc::new(PushDownFilter::new()));
+        rules.push(keeping_false_filters(Arc::new(PushDownFilter::new())));
     }
     apply(corrected(rules), plan)
 }

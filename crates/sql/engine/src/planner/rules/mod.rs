@@ -48,6 +48,12 @@ pub(super) fn corrected(rules: Vec<Rule>) -> Vec<Rule> {
     [Arc::new(NullableSubqueries) as Rule].into_iter().chain(rules.into_iter().filter_map(correct)).collect()
 }
 
+/// Keeps a rule from replacing a filter that no row passes with an empty relation. In a stream, that would lose the time
+/// attributes of the filter's input, and its tables, without which an insert starts no job.
+pub(super) fn keeping_false_filters(rule: Rule) -> Rule {
+    Arc::new(Guarded { rule, guard: keep_false_filter })
+}
+
 #[derive(Debug)]
 struct Guarded {
     rule: Rule,
@@ -78,6 +84,17 @@ fn push_down_filter(plan: LogicalPlan, apply: Apply<'_>) -> Rewritten {
         return Ok(Transformed::no(plan));
     }
     apply(orient_filters(plan))
+}
+
+fn keep_false_filter(plan: LogicalPlan, apply: Apply<'_>) -> Rewritten {
+    if !matches!(plan, LogicalPlan::Filter(_)) {
+        return apply(plan);
+    }
+    let rewritten = apply(plan.clone())?;
+    if matches!(&rewritten.data, LogicalPlan::EmptyRelation(empty) if !empty.produce_one_row) {
+        return Ok(Transformed::no(plan));
+    }
+    Ok(rewritten)
 }
 
 fn orient_filters(plan: LogicalPlan) -> LogicalPlan {

@@ -117,3 +117,22 @@ fn filters_keep_the_form_that_savepoints_hold() {
         assert!(plan.contains(&format!("where {planned} <-")), "{plan}");
     }
 }
+
+#[test]
+fn a_false_filter_keeps_its_input_and_its_time_attribute() {
+    let mut script = Script::with_tables();
+    let view = "CREATE VIEW tagged AS SELECT 'a' AS src, k, ts FROM e UNION ALL SELECT 'b', k, ts FROM r";
+    script.execute(view, &[]).unwrap();
+    let rows = "FROM tagged WHERE src = 'a'";
+    let queries = [
+        (format!("SELECT COUNT(*) {rows} GROUP BY TUMBLE(ts, INTERVAL '1' MINUTE)"), "WindowGroup"),
+        (format!("SELECT COUNT(*) OVER (PARTITION BY k ORDER BY ts) {rows}"), " Over "),
+        (format!("SELECT k {rows} QUALIFY ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts) = 1"), "Rank FirstByTime"),
+        ("INSERT INTO file SELECT k, id FROM e WHERE 1 = 0".to_owned(), "Scan"),
+        ("INSERT INTO file SELECT k, id FROM e WHERE v > 6 AND v < 5".to_owned(), "Scan"),
+    ];
+    assert_none(queries.into_iter().filter_map(|(query, expected)| {
+        let explained = script.explain(&query);
+        (!explained.contains(expected)).then(|| format!("{query}:\n{explained}"))
+    }));
+}

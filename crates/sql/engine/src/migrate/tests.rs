@@ -144,3 +144,13 @@ fn an_insert_with_its_saved_text_is_unchanged_beside_a_new_one() {
         assert_eq!(legacy.unchanged_inserts(&saved, &job, &settings, &fresh, &plan_alone), expected, "{second}");
     }
 }
+
+#[test]
+fn a_changed_computed_column_of_a_lookup_table_is_a_change() {
+    let prices = "CREATE TABLE prices (k INT PRIMARY KEY NOT ENFORCED, net INT, gross AS net * 19)
+        WITH ('connector' = 'keystead');";
+    let query = "SELECT gross AS x FROM t JOIN prices FOR SYSTEM_TIME AS OF t.pt ON prices.k = t.k";
+    let planned = format!("{prices} {}", insert(query));
+    assert!(keeps_plan(&planned, &planned, true));
+    assert!(!keeps_plan(&planned, &planned.replace("net * 19", "net * 21"), true));
+}

@@ -114,13 +114,22 @@ fn has_definition(saved: &Plan, fresh: &Plan, name: &str, entry: &Entry) -> bool
         keystead_sql_streaming::plan::zones::forget_instants(&mut defined);
         return old.columns == defined.columns && !has_computed_columns;
     }
-    // The columns of change events are computed behind the scan, where they cannot be told from the query.
-    if has_computed_columns && changelog::is_marked(old) {
+    if has_computed_columns && (computes_behind_scan(saved, name) || computes_behind_scan(fresh, name)) {
         return false;
     }
     let now = computed(fresh, name);
     let then = computed(saved, name);
     now.iter().all(|(part, values)| then.get(part) == Some(values))
+}
+
+/// Whether a plan computes a table's columns where they cannot be told from the query: behind a lookup, or behind the
+/// scan of change events.
+fn computes_behind_scan(plan: &Plan, name: &str) -> bool {
+    plan.nodes.iter().any(|node| match &node.op {
+        Op::LookupJoin(LookupJoin { table, .. }) => table.name == name,
+        Op::Scan(Scan { table, .. }) => table.name == name && changelog::is_marked(table),
+        _ => false,
+    })
 }
 
 /// What a scan computes for a column.

@@ -1,9 +1,11 @@
 //! Plans a materialized view of 0.1.1 again, from its definition, and records whether its job has the right plan.
 
 use super::jobs::{Legacy, with_verdict};
+use super::unchanged;
 use crate::catalog::Entry;
 use crate::plan::{LookupJoin, Op, Plan, Scan};
 use crate::planner::Settings;
+use crate::session::fingerprint::Job;
 use crate::session::job::SavedPlan;
 use crate::session::planning::plan_materialized_view;
 use crate::session::views::view_of_job;
@@ -40,13 +42,12 @@ impl Engine {
 async fn review(session: &Session, job: &str, arguments: &Json) -> Result<()> {
     let Ok(SavedPlan { plan, legacy: Some(Legacy::Unchecked), .. }) = SavedPlan::read(arguments) else { return Ok(()) };
     let objects = session.objects().await?;
-    let Some(fresh) = view_of_job(job).and_then(|view| plan_again(view, &plan, &objects)) else { return Ok(()) };
-    session.shared.host.amend_job(job, arguments, &with_verdict(arguments, is_equivalent(&plan, &fresh))).await
+    let Some(is_right) = view_of_job(job).and_then(|view| check_view(view, &plan, &objects)) else { return Ok(()) };
+    session.shared.host.amend_job(job, arguments, &with_verdict(arguments, is_right)).await
 }
 
-/// Today's plan of the view that `saved` writes. `None` if the catalogue no longer has the view or its tables as they
-/// were, so that a difference would prove nothing.
-fn plan_again(view: &str, saved: &Plan, objects: &Objects) -> Option<Plan> {
+/// The [`verdict`] on `saved`, which writes a view. `None` also if the catalogue no longer has the view.
+fn check_view(view: &str, saved: &Plan, objects: &Objects) -> Option<bool> {
     let entry = objects.catalog.entries.get(view).filter(|entry| matches!(entry, Entry::MaterializedView(_)))?;
     let Op::Insert(written) = &saved.nodes.last()?.op else { return None };
     let statement = syntax::parse(&entry.to_sql(view)).ok()?.pop().filter(|_| written.name == view)?;
@@ -54,8 +55,21 @@ fn plan_again(view: &str, saved: &Plan, objects: &Objects) -> Option<Plan> {
     settings.follow(saved);
     settings.follows_clock = true;
     let fresh = plan_materialized_view(&statement, objects, settings).ok()?;
-    let has_same_tables = tables_read(&fresh).all(|table| tables_read(saved).any(|other| other == table));
-    has_same_tables.then_some(fresh)
+    let job = Job::new(&statement, &[], &objects.catalog, &objects.functions).ok()?;
+    verdict(saved, &fresh, &job)
+}
+
+/// Whether `saved` is a right plan of a job, of which `fresh` is today's plan. `None` if the tables or views that it reads
+/// may have been altered since, so that a difference would prove nothing.
+pub(super) fn verdict(saved: &Plan, fresh: &Plan, job: &Job<'_>) -> Option<bool> {
+    if !tables_read(fresh).all(|table| tables_read(saved).any(|other| other == table)) {
+        return None;
+    }
+    if is_equivalent(saved, fresh) {
+        return Some(true);
+    }
+    let may_be_altered = job.entries.iter().any(|(name, entry)| unchanged::may_be_altered(saved, fresh, name, entry));
+    (!may_be_altered).then_some(false)
 }
 
 fn tables_read(plan: &Plan) -> impl Iterator<Item = &Table> {

@@ -1,6 +1,7 @@
 //! Plans without a fingerprint. Today's plan of one statement stands in for an earlier release's plan of another.
 
 use super::jobs::{Legacy, awaits_review, with_verdict};
+use super::review::verdict;
 use crate::functions::Functions;
 use crate::plan::Plan;
 use crate::planner;
@@ -153,4 +154,25 @@ fn a_changed_computed_column_of_a_lookup_table_is_a_change() {
     let planned = format!("{prices} {}", insert(query));
     assert!(keeps_plan(&planned, &planned, true));
     assert!(!keeps_plan(&planned, &planned.replace("net * 19", "net * 21"), true));
+}
+
+#[test]
+fn a_view_is_not_found_wrong_for_a_definition_that_was_altered_since() {
+    for (source, from, to, expected) in [
+        ("t", "v > 1", "v > 1", Some(true)),
+        ("t", "v > 1", "v > 2", Some(false)),
+        ("t", "v > 1", "f > 1", Some(false)),
+        ("t", "v * 2", "v * 3", None),
+        ("t", "ts AS ts", "ts AS ts - INTERVAL '1' SECOND", None),
+        ("large", "v > 5", "v > 5", Some(true)),
+        ("large", "v > 5", "v > 6", None),
+    ] {
+        let query = format!("SELECT SUM(twice) OVER (PARTITION BY k ORDER BY ts) AS x FROM {source} WHERE v > 1");
+        let planned = format!("{TABLES} CREATE MATERIALIZED VIEW m AS {query}");
+        let saved = plan(&planned, None);
+        let now = planned.replace(from, to);
+        let Script { statement, catalog, .. } = Script::parse(&now);
+        let job = Job::new(&statement, &[], &catalog, &Functions::default()).unwrap();
+        assert_eq!(verdict(&saved, &plan(&now, Some(&saved)), &job), expected, "{source}: {to}");
+    }
 }

@@ -4,4 +4,4 @@ pub mod arrow;
 
 #[doc(inline)]
 pub use keystead_sql_streaming::data::{Column, DefaultValue, Details, Row, SqlType, Value, json, text};
-pub(crate) use keystead_sql_streaming::data::{calendar, cells, decimal};
+pub(crate) use keystead_sql_streaming::data::{calendar, cells, codec, decimal};

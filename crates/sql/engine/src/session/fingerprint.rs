@@ -6,8 +6,7 @@
 use super::Result;
 use crate::catalog::databases::key_of;
 use crate::catalog::{Catalog, Entry};
-use crate::data::Column;
-use crate::data::text::to_text;
+use crate::data::{Column, codec};
 use crate::functions::Functions;
 use crate::planner::{Parameter, Settings};
 use crate::syntax::{Create, Definition, Name, Query, Statement, compact, on_large_stack};
@@ -50,8 +49,11 @@ impl<'a> Job<'a> {
         let mut hash = Hash(Xxh3::new());
         hash.statement(self.statement);
         for (value, ty) in self.parameters {
-            let text = if value.is_null() { "NULL".to_owned() } else { format!("'{}'", to_text(value, ty)) };
-            hash.add(&["parameter", &ty.to_string(), &text]);
+            // Different values can have the same text.
+            let mut bytes = Vec::new();
+            codec::put_value(&mut bytes, value);
+            hash.add(&["parameter", &ty.to_string()]);
+            hash.add_bytes(&bytes);
         }
         for (name, entry) in &self.entries {
             hash.entry(name, entry);
@@ -118,12 +120,16 @@ fn list(columns: &[Column]) -> String {
 struct Hash(Xxh3);
 
 impl Hash {
-    /// Each part has its length in front, so that no two lists of parts give the same bytes.
     fn add(&mut self, parts: &[&str]) {
         for part in parts {
-            self.0.update(&(part.len() as u64).to_le_bytes());
-            self.0.update(part.as_bytes());
+            self.add_bytes(part.as_bytes());
         }
+    }
+
+    /// Each part has its length in front, so that no two lists of parts give the same bytes.
+    fn add_bytes(&mut self, part: &[u8]) {
+        self.0.update(&(part.len() as u64).to_le_bytes());
+        self.0.update(part);
     }
 
     fn statement(&mut self, statement: &Statement) {
@@ -208,7 +214,7 @@ mod tests {
             CREATE TABLE o (n INT) WITH ('connector' = 'blackhole');
             CREATE VIEW v AS SELECT twice FROM t;
             INSERT INTO o (n) SELECT twice FROM v";
-        assert_eq!(fingerprint(script), "c7f1609e911a8df2f3a925ddc77efe0b");
+        assert_eq!(fingerprint(script), "c829e6db2e31bab41bda435211e09a65");
     }
 
     #[test]
@@ -245,5 +251,21 @@ mod tests {
         }
         assert_ne!(fingerprint_with(JOB, 8, ("scale", SqlType::Int)), fingerprint(JOB));
         assert_ne!(fingerprint_with(JOB, 7, ("scale", SqlType::BigInt)), fingerprint(JOB));
+    }
+
+    #[test]
+    fn parameters_with_the_same_text_are_told_apart() {
+        let Script { statement, catalog, settings } = Script::parse(JOB);
+        let with = |value: Value, ty: SqlType| {
+            let parameters = [(value, ty)];
+            Job::new(&statement, &parameters, &catalog, &Functions::new()).unwrap().fingerprint(&settings)
+        };
+        let bytes = |byte: u8| with(Value::Bytes(vec![byte]), SqlType::Bytes);
+        assert_ne!(bytes(0xff), bytes(0xfe));
+        let array = |texts: &[&str]| {
+            let elements = texts.iter().map(|text| Value::Text((*text).to_owned())).collect();
+            with(Value::List(elements), SqlType::Array(Box::new(SqlType::String)))
+        };
+        assert_ne!(array(&["a, b"]), array(&["a", "b"]));
     }
 }

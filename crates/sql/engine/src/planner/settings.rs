@@ -100,7 +100,8 @@ impl Settings {
     pub(crate) fn that_shape_nodes(&self) -> [(&'static str, String); 3] {
         let idle_ms = self.written.get(IDLE_TIMEOUT).and_then(|text| duration_ms(text));
         [
-            (CDC_DUPLICATES, self.written.get(CDC_DUPLICATES).map_or("true", String::as_str).to_owned()),
+            // Unset is not `true`: it takes the choice of a saved plan.
+            (CDC_DUPLICATES, self.written.get(CDC_DUPLICATES).cloned().unwrap_or_default()),
             (IDLE_TIMEOUT, idle_ms.map(|ms| ms.to_string()).unwrap_or_default()),
             (TIME_ZONE, self.zone().map(|zone| zone.to_string()).unwrap_or_default()),
         ]

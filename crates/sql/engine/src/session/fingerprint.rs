@@ -214,7 +214,7 @@ mod tests {
             CREATE TABLE o (n INT) WITH ('connector' = 'blackhole');
             CREATE VIEW v AS SELECT twice FROM t;
             INSERT INTO o (n) SELECT twice FROM v";
-        assert_eq!(fingerprint(script), "c829e6db2e31bab41bda435211e09a65");
+        assert_eq!(fingerprint(script), "fa932ad50970cd62fd9353cdd54b9df7");
     }
 
     #[test]
@@ -267,5 +267,11 @@ mod tests {
             with(Value::List(elements), SqlType::Array(Box::new(SqlType::String)))
         };
         assert_ne!(array(&["a, b"]), array(&["a", "b"]));
+    }
+
+    /// Without the setting, a job may have continued a plan that does not deduplicate.
+    #[test]
+    fn asking_for_the_deduplication_of_change_events_is_a_change() {
+        assert_ne!(edited("'1 h'", "'1 h'; SET 'table.exec.source.cdc-events-duplicate' = 'true'"), fingerprint(JOB));
     }
 }

@@ -204,7 +204,13 @@ impl Settings {
     fn keep_skipping_arrays(&self, table: &mut Table) {
         for (ignores_errors, reads_arrays) in ARRAY_OPTIONS {
             let is_lenient = table.options.get(ignores_errors).is_some_and(|it| it.eq_ignore_ascii_case("true"));
-            if is_lenient && self.skipping_arrays.contains(&(table.name.clone(), reads_arrays)) {
+            if !is_lenient {
+                continue;
+            }
+            if table.options.get(reads_arrays).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+                // It is the default, and a converted plan lacks it too, so that the two compare as equal.
+                table.options.remove(reads_arrays);
+            } else if self.skipping_arrays.contains(&(table.name.clone(), reads_arrays)) {
                 table.options.entry(reads_arrays.to_owned()).or_insert_with(|| "false".to_owned());
             }
         }

@@ -70,6 +70,20 @@ fn a_stored_plan_keeps_skipping_or_reading_arrays_also_when_it_is_planned_again(
 }
 
 #[test]
+fn a_stored_plan_whose_table_asks_to_read_arrays_is_unchanged_when_it_is_planned_again() {
+    let script = "CREATE TABLE t (n INT) WITH ('connector' = 'filesystem', 'path' = '/unused', 'format' = 'json',
+        'json.ignore-parse-errors' = 'true', 'json.read-arrays' = 'true'); TABLE t";
+    let mut stored = crate::plan::Plan { format: 2, ..plan(script).unwrap() };
+    let Op::Scan(scan) = &mut stored.nodes[0].op else { panic!("a plan starts with a scan") };
+    scan.table.options.insert("json.read-arrays".to_owned(), "true".to_owned());
+    let saved = keystead_sql_streaming::migrate::plan(stored).unwrap();
+
+    let mut settings = crate::planner::Settings::default();
+    settings.follow(&saved);
+    assert_eq!(super::plan_with(script, settings).unwrap(), saved);
+}
+
+#[test]
 fn a_long_array_without_objects_is_an_ignored_error() {
     assert_eq!(read("n INT", true, &format!("[{}0]\n{{\"n\":1}}", "0,".repeat(10_000)), "n").unwrap(), ["1"]);
 }

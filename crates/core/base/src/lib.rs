@@ -12,3 +12,8 @@ pub mod failpoint;
 pub mod flow;
 pub mod planted;
 pub mod types;
+
+/// The version of the messages between peers. All peers of a grid have the same.
+///
+/// Raise it for any change that a running peer of the present version would misread. The upgrade then stops all peers.
+pub const PROTOCOL_VERSION: u32 = 4;

@@ -11,12 +11,12 @@ mod codec;
 mod links;
 
 use super::{Datagrams, Gossip, GossipConfig, Links, LivePeers, Membership, PeerGossip};
-use crate::peer::PROTOCOL_VERSION;
 use ::chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport, UdpTransport};
 use ::chitchat::{
     ChitchatConfig, ChitchatEnvelope, ChitchatHandle, ChitchatId, ChitchatMessage, FailureDetectorConfig, NodeState,
     ProtocolVersion, spawn_chitchat,
 };
+use keystead_base::PROTOCOL_VERSION;
 use keystead_base::clock::{self, Gate, JoinHandle};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Incarnation, NodeId};

@@ -2,14 +2,10 @@
 
 use bytes::Bytes;
 use grid_proto::keystead::peer::v1::Greeting;
+use keystead_base::PROTOCOL_VERSION;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GridId, Incarnation, NodeId};
 use std::sync::Arc;
-
-/// The version of the messages between peers. All peers of a grid have the same.
-///
-/// Raise it for any change that a running peer of the present version would misread. The upgrade then stops all peers.
-pub const PROTOCOL_VERSION: u32 = 4;
 
 /// A peer's identity, as sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]

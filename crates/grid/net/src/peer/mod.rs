@@ -31,7 +31,7 @@ mod wire;
 
 pub use alarms::FalseAlarms;
 pub use error_codec::{decode_error, encode_error};
-pub use identity::{PROTOCOL_VERSION, PeerIdentity};
+pub use identity::PeerIdentity;
 pub use probe::{Probed, probe};
 pub use relay::RELAY;
 pub use round_trips::{MAX_ROUND_TRIP, RoundTrips};

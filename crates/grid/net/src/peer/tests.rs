@@ -7,6 +7,7 @@ use super::*;
 use crate::memory::MemoryNetwork;
 use crate::{Network, TcpNetwork, grpc};
 use fixture::*;
+use keystead_base::PROTOCOL_VERSION;
 use keystead_base::clock::{self, Gate, JoinHandle};
 use keystead_base::error::{Code, Error};
 use keystead_base::types::{GridId, Incarnation};

@@ -2,11 +2,11 @@
 //! disk makes a new node.
 
 use crate::replicas::rollback::History;
+use keystead_base::PROTOCOL_VERSION;
 use keystead_base::clock::Random;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Incarnation, NodeId, ReplicaId};
 use keystead_meta::BootstrapRecord;
-use keystead_net::peer::PROTOCOL_VERSION;
 use keystead_storage::disk::{Disk, OpenMode, is_full};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

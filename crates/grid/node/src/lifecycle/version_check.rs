@@ -9,11 +9,12 @@ use crate::cluster::identity::{Identity, IdentityFile};
 use crate::cluster::ports::Ports;
 use crate::migrate;
 use futures::StreamExt;
+use keystead_base::PROTOCOL_VERSION;
 use keystead_base::clock::{self, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::GridId;
 use keystead_net::Network;
-use keystead_net::peer::{PROTOCOL_VERSION, Probed, probe};
+use keystead_net::peer::{Probed, probe};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -246,7 +246,9 @@ async fn a_closed_replication_stream_sends_no_gap_after_a_purge() {
     eventually("a checkpoint", || group.status().snapshot >= 8).await;
     group.purge(8).await.expect("asked");
     eventually("the purge", || group.log().extent().entries.start == 9).await;
-    eventually("the stalled append is cancelled", || Arc::strong_count(&learner.calls) == 1).await;
+    // openraft lets an append in flight end, and must then send no other.
+    learner.stalls.store(false, Relaxed);
+    eventually("the stalled append has ended", || Arc::strong_count(&learner.calls) == 1).await;
     assert!(learner.appends.lock().expect("lock").iter().all(|(previous, _)| *previous < Some(4)));
     // A read that had begun before the cancellation finds nothing, not the entries from 9 on.
     let mut reader = group.log.clone();

@@ -252,7 +252,7 @@ pub(crate) fn arguments_of(line: &str) -> Vec<&str> {
     line.split('\t').collect()
 }
 
-fn sorted_lines(text: &str) -> Vec<&str> {
+pub(crate) fn sorted_lines(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     lines

@@ -81,6 +81,10 @@ impl OptimizerRule for Metered {
         if self.name() == "eliminate_outer_join" && as_filter(&plan).is_some_and(|filter| !reaches_join(filter)) {
             return Ok(Transformed::no(plan));
         }
+        // To look for a join below a sort, the rule inlines every projection in the keys, which can double them each time.
+        if self.name() == "push_down_limit" && matches!(plan, LogicalPlan::Sort(_)) {
+            return Ok(Transformed::no(plan));
+        }
         self.rule.rewrite(plan, config)
     }
 }

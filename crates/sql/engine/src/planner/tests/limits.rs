@@ -37,7 +37,7 @@ fn statements_beyond_a_limit_are_refused() {
         (format!("SELECT {})", "INTERVAL ".repeat(400)), "nested too deeply"),
         (format!("SELECT 1::{}", "STRUCT<a INT, b ".repeat(many)), "more than 500 operators"),
         (format!("SELECT 1{}", " + 1".repeat(101)), "more than 100 arithmetic operators"),
-        (format!("SELECT {}", nested("CAST(", "1", ")", 60)), "expected AS"),
+        (format!("SELECT {}", nested("CAST(", "1", ")", 60)), "a cast has no type"),
         (format!("SELECT 1 FROM e{}", ", e".repeat(many)), "more than 500 SELECTs and tables"),
         (format!("SELECT {}", nested("(", "TRUE", " BETWEEN FALSE AND TRUE)", 60)), "more than 200000 expressions"),
         (format!("CREATE TABLE t (a {})", nested("ARRAY<", "INT", ">", many)), "nested more than 16"),

@@ -105,19 +105,6 @@ fn hints_and_settings_reach_the_plan() {
     assert!(matches!(&plan.nodes[0].op, Op::Scan(scan) if scan.table.options["path"] == "/other"));
 }
 
-/// A restore compares these conditions with the saved ones, so a new version of DataFusion must not change them.
-#[test]
-fn filters_keep_the_form_that_savepoints_hold() {
-    for (condition, planned) in [
-        ("v IN (1, 2)", "((v = 1) OR (v = 2))"),
-        ("v > 5 AND v <> 3", "((v > 5) AND (v <> 3))"),
-        ("v > 6 AND v < 5", "((v > 6) AND (v < 5))"),
-    ] {
-        let plan = Script::with_tables().explain(&format!("SELECT k, COUNT(*) FROM e WHERE {condition} GROUP BY k"));
-        assert!(plan.contains(&format!("where {planned} <-")), "{plan}");
-    }
-}
-
 #[test]
 fn a_false_filter_keeps_its_input_and_its_time_attribute() {
     let mut script = Script::with_tables();

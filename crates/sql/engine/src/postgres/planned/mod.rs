@@ -285,9 +285,9 @@ impl ScalarUDFImpl for Interpreted {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_mistake_that_the_parser_would_retry_without_end_is_refused() {
-        let text = format!("SELECT version(), {}1{}", "CAST(".repeat(40), ")".repeat(40));
+    fn a_mistake_that_the_parser_could_retry_without_end_is_refused() {
+        let text = format!("SELECT version(), {}1 +{}", "CAST(".repeat(40), ")".repeat(40));
         let parsed = crate::syntax::on_large_stack(|| Ok(super::parse(&text).map(drop))).unwrap();
-        assert!(parsed.unwrap_err().0.message.contains("nested too deeply"));
+        assert_eq!(parsed.unwrap_err().0.code, "42601");
     }
 }

@@ -267,7 +267,7 @@ fn a_computed_score_keeps_the_sign_of_zero() {
 
 #[test]
 fn nothing_of_a_script_is_committed_when_its_rest_is_refused() {
-    let mut client = Client::new();
+    let mut client = Client::within_slots();
     let mut subscriber = client.another();
     subscriber.text("subscribe news");
     client.text("zadd due 1 job");

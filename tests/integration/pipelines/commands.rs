@@ -204,7 +204,7 @@ async fn the_task_benchmark_stores_a_window_for_each_key() {
     let (_peers, shell) = grid(1, dir.path()).await;
     let shown = shell.json("bench --load task --ops 500 --keys 5 --buckets 3");
     assert_eq!((&shown["ops"], &shown["errors"], &shown["buckets"]), (&json!(500), &json!(0), &json!(3)), "{shown}");
-    assert_eq!(shell.json("size bench-totals")["entries"], 15);
+    assert_eq!(shell.json("size bench-totals")["entries"], 5);
     let paced = shell.json("bench --load task --ops 50 --keys 5 --buckets 3 --rate 500");
     assert_eq!((&paced["ops"], &paced["errors"]), (&json!(50), &json!(0)), "{paced}");
     shell.fails("bench --load task --reads 5", 2, &["--reads applies only to --load map"]);

@@ -7,6 +7,8 @@ use std::fmt::Display;
 pub enum Error {
     /// A SQLSTATE and a message.
     State(&'static str, String),
+    /// The message for a name that is cast to `regtype` or its like, and means nothing. No other planner would know it.
+    NoSuchObject(String),
     /// A limit of the statement's budget, a cancellation, or a failed conversion.
     Engine(keystead_stream::Error),
 }

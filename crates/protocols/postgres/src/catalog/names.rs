@@ -41,6 +41,13 @@ impl Catalog {
     }
 
     pub(crate) fn oid_of(&self, ty: Type, name: &str) -> Result<i64> {
+        self.find_oid(ty, name).map_err(|error| match error {
+            Error::State("42704", message) => Error::NoSuchObject(message),
+            other => other,
+        })
+    }
+
+    fn find_oid(&self, ty: Type, name: &str) -> Result<i64> {
         let mut parser = Parser::of_name(name)?;
         match ty {
             Type::REGTYPE => parser.whole(Parser::type_name).map(|(ty, _)| ty.0.into()),

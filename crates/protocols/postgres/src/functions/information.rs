@@ -101,7 +101,7 @@ fn class<'a>(call: &Call<'a>) -> Option<&'a Class> {
 
 fn find(call: &Call<'_>, ty: Type) -> Result<Value> {
     match call.catalog.oid_of(ty, call.text(0)) {
-        Err(Error::State(..)) => Ok(Value::Null),
+        Err(Error::State(..) | Error::NoSuchObject(_)) => Ok(Value::Null),
         oid => ok(oid?),
     }
 }

@@ -101,6 +101,7 @@ impl From<crate::Error> for Failure {
     fn from(error: crate::Error) -> Self {
         match error {
             crate::Error::State(sqlstate, message) => Failure::new(sqlstate, message),
+            crate::Error::NoSuchObject(message) => Failure::new("42704", message),
             crate::Error::Engine(error) => error.into(),
         }
     }

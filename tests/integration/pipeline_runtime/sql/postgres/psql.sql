@@ -89,7 +89,7 @@ SELECT relname FROM pg_class WHERE oid = 'nobody'::regclass;
 \echo :SQLSTATE
 SELECT 1 FROM pg_attribute WHERE atttypid = 'nothing'::regtype;
 \echo :SQLSTATE
--- The fraction sends this to DataFusion, whose errors all have one SQLSTATE.
+-- The fraction sends this to DataFusion, whose errors at run time all have one SQLSTATE.
 SELECT 1.5 FROM pg_attribute WHERE atttypid = 'nothing'::regtype;
 \echo :ERROR
 SELECT (SELECT oid FROM pg_am ORDER BY oid);

@@ -25,7 +25,7 @@ const TIME_PER_ELEMENT: Duration = Duration::from_millis(2);
 /// Reads a constant as Postgres does.
 pub(super) fn read(text: &str, ty: Type) -> Result<Parameter> {
     codec::text::read(text, ty).map_err(|error| match error {
-        keystead_pg::Error::State(_, message) => invalid(message),
+        keystead_pg::Error::State(_, message) | keystead_pg::Error::NoSuchObject(message) => invalid(message),
         keystead_pg::Error::Engine(error) => error,
     })
 }

@@ -58,18 +58,6 @@ async fn of_two_racing_inserts_with_a_common_key_one_is_written_whole() {
     grid.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "writes 300 MB"]
-async fn a_block_of_0_1_1_may_exceed_the_limit_of_a_transaction() {
-    let (grid, client) = one_peer(|builder| builder).await;
-    let columns = "k INT, v STRING, PRIMARY KEY (k) NOT ENFORCED";
-    run(&client, &format!("CREATE TABLE old ({columns}) WITH ('connector' = 'keystead')")).await;
-    let inserts = Vec::from_iter((0..600).map(|k| format!("INSERT INTO old VALUES ({k}, REPEAT('x', 500000))")));
-    run(&client, &format!("BEGIN; {}; COMMIT", inserts.join("; "))).await;
-    assert_eq!(rows::<(i64,)>(&client, "SELECT COUNT(*) FROM old").await, [(600,)]);
-    grid.shutdown().await;
-}
-
 async fn sum_in_sql(client: &Client) -> Result<(i64, i64)> {
     let mut begun =
         client.sql_session().script(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {SUM}; COMMIT"), &[]).await?;

@@ -5,7 +5,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
+use datafusion::logical_expr::{EmptyRelation, Expr, Filter, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use keystead_sql_types::budget;
 use std::sync::Arc;
@@ -81,12 +81,36 @@ impl OptimizerRule for Metered {
         if self.name() == "eliminate_outer_join" && as_filter(&plan).is_some_and(|filter| !reaches_join(filter)) {
             return Ok(Transformed::no(plan));
         }
-        // To look for a join below a sort, the rule inlines every projection in the keys, which can double them each time.
-        if self.name() == "push_down_limit" && matches!(plan, LogicalPlan::Sort(_)) {
-            return Ok(Transformed::no(plan));
+        // To look for a join below a sort, the rule inlines each projection in the keys, which can double them each time.
+        // So it does not get to see the sort's input.
+        if self.name() == "push_down_limit"
+            && let Some(input) = input_of_sort(&plan).cloned()
+        {
+            let stand_in = EmptyRelation { produce_one_row: false, schema: Arc::clone(input.schema()) };
+            let hidden = with_input_of_sort(plan, Arc::new(LogicalPlan::EmptyRelation(stand_in)));
+            return Ok(self.rule.rewrite(hidden, config)?.update_data(|plan| with_input_of_sort(plan, input)));
         }
         self.rule.rewrite(plan, config)
     }
+}
+
+/// The input of the sort that the plan starts with, perhaps below limits.
+fn input_of_sort(plan: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Limit(limit) => input_of_sort(&limit.input),
+        LogicalPlan::Sort(sort) => Some(&sort.input),
+        _ => None,
+    }
+}
+
+/// Replaces what [`input_of_sort`] finds.
+fn with_input_of_sort(mut plan: LogicalPlan, input: Arc<LogicalPlan>) -> LogicalPlan {
+    match &mut plan {
+        LogicalPlan::Limit(limit) => limit.input = Arc::new(with_input_of_sort((*limit.input).clone(), input)),
+        LogicalPlan::Sort(sort) => sort.input = input,
+        _ => {}
+    }
+    plan
 }
 
 fn as_filter(plan: &LogicalPlan) -> Option<&Filter> {

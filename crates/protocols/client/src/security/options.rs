@@ -16,7 +16,7 @@ const MAX_CREDENTIAL_BYTES: usize = 1024;
 /// plaintext without credentials.
 ///
 /// ```no_run
-/// # mod keystead { pub use {keystead_base::error::Result, keystead_client as client}; }
+/// # mod keystead { pub use keystead_base::error::Result; pub mod client { pub use keystead_client::*; } }
 /// # async fn connect(token: String) -> keystead::Result<()> {
 /// use keystead::client::{Client, ConnectOptions};
 ///

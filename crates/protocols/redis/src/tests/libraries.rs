@@ -67,7 +67,7 @@ fn random_structs_agree_with_redis_server() {
 }
 
 #[test]
-fn values_that_redis_refuses_or_cuts_are_encoded_as_in_release_0_1_1() {
+fn values_that_redis_refuses_or_cuts_are_encoded_whole() {
     let nested = "local t = {7} for _ = 1, 40 do t = {t} end return #cmsgpack.pack(t)";
     assert_eq!(Client::new().call(script(nested, b"")), Reply::Int(42));
     for (source, expected) in [

@@ -173,6 +173,29 @@ impl Archive {
         }
     }
 
+    /// Waits until a SQL job has failed with this reason.
+    pub(crate) async fn until_it_has_failed(&self, job: &str, reason: &str) {
+        let give_up = Instant::now() + TIMEOUT;
+        let has_failed =
+            |line: &str| line.contains(job) && line.to_lowercase().contains("failed") && line.contains(reason);
+        loop {
+            let jobs = self.run(&["sql", "--format", "csv", "-e", "SHOW JOBS"]);
+            if jobs.lines().any(has_failed) {
+                return;
+            }
+            assert!(Instant::now() < give_up, "{job} has not failed with {reason:?}:\n{jobs}{}", self.text("log"));
+            clock::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Runs a command that must fail, and whose error has each of these words.
+    pub(crate) fn assert_refused(&self, arguments: &[&str], reasons: &[&str]) {
+        let output = self.output(arguments);
+        let error = String::from_utf8_lossy(&output.stderr);
+        let has_reasons = reasons.iter().all(|reason| error.contains(reason));
+        assert!(!output.status.success() && has_reasons, "{arguments:?}: {error}");
+    }
+
     /// Runs each command in the file `writes`, and returns what they printed.
     pub(crate) fn run_writes(&self) -> Vec<String> {
         self.text("writes").lines().map(|write| self.run(&arguments_of(write))).collect()

@@ -2,8 +2,13 @@
 
 use crate::harness::{Archive, STARTS};
 
+/// The view and the built-in pipeline continue by themselves. The inserts wait for their statements.
 async fn assert_jobs_continue(archive: &Archive) {
     archive.add_later_input();
+    for job in archive.scripts_in("jobs") {
+        archive.until_it_has_failed(&job, "has not been compared with its statement").await;
+        archive.run(&["sql", "-f", &format!("jobs/{job}.sql")]);
+    }
     archive.assert_probes("after").await;
     // Three orders before the archive was written, and one after: 10.50 + 8.50 + 29.00 + 5.25.
     assert!(archive.run(&["get", "totals", "ann"]).contains("53.25"));
@@ -37,14 +42,15 @@ async fn a_backup_is_restored_whole_and_its_jobs_continue() {
 }
 
 #[tokio::test]
-async fn jobs_continue_from_savepoints_with_their_saved_plans() {
+async fn without_a_statement_only_the_built_in_pipeline_continues_from_its_savepoint() {
     let mut archive = Archive::unpack("889cc2e");
     archive.start_empty(3).await;
-    let jobs = archive.names_in("savepoints");
-    for job in &jobs {
-        archive.run(&["pipeline", "run", "--from-savepoint", &format!("savepoints/{job}"), "--detach"]);
+    for job in archive.scripts_in("jobs") {
+        let run = ["pipeline", "run", "--from-savepoint", &format!("savepoints/{job}"), "--detach"];
+        archive.assert_refused(&run, &["a plan of 0.1.1", "run its statement"]);
     }
-    assert_restored_jobs_continue(&archive, &jobs).await;
+    archive.run(&["pipeline", "run", "--from-savepoint", "savepoints/rolling", "--detach"]);
+    assert_restored_jobs_continue(&archive, &["rolling".to_owned()]).await;
 }
 
 #[tokio::test]

@@ -25,48 +25,26 @@ fn from_archived_savepoint(archive: &Archive, statement: &str) -> String {
     from_savepoint(&archive.path("savepoint").display().to_string(), statement)
 }
 
-fn assert_refused(archive: &Archive, arguments: &[&str], reasons: &[&str]) {
-    let output = archive.output(arguments);
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && reasons.iter().all(|reason| error.contains(reason)), "{arguments:?}: {error}");
-}
-
 async fn until_it_selects(archive: &Archive, query: &str, csv: &str) {
     fs::write(archive.path("expected"), csv).unwrap();
     archive.until_it_prints(&["sql", "--format", "csv", "-e", query], "expected").await;
 }
 
 async fn until_the_wrong_jobs_have_failed(archive: &Archive) {
-    let give_up = Instant::now() + TIMEOUT;
-    for (job, reason) in [
-        ("sums", "may be wrong: a window function has no PARTITION BY"),
-        ("orphans", "another one today: it has a kind of join that subqueries"),
-        ("view-totals", "another one today: floats beside decimals"),
-    ] {
-        loop {
-            let jobs = archive.run(&["sql", "--format", "csv", "-e", "SHOW JOBS"]);
-            let is_stopped =
-                |line: &str| line.contains(job) && line.to_lowercase().contains("failed") && line.contains(reason);
-            if jobs.lines().any(is_stopped) {
-                break;
-            }
-            assert!(Instant::now() < give_up, "{job} has not failed with {reason:?}:\n{jobs}{}", archive.text("log"));
-            clock::sleep(Duration::from_millis(100)).await;
-        }
-    }
+    archive.until_it_has_failed("sums", "has not been compared with its statement").await;
+    archive.until_it_has_failed("orphans", "another one today").await;
+    archive.until_it_has_failed("view-totals", "another one today").await;
 }
 
 #[tokio::test]
 async fn a_savepoint_with_a_wrong_plan_is_refused_with_the_reason() {
-    for (name, statement, reason) in [
-        ("889cc2e-window", "job.sql", "named windows"),
-        ("889cc2e-subquery", "job.sql", "subqueries"),
-        ("889cc2e-view", "view.sql", "floats beside decimals"),
-    ] {
+    for (name, statement) in
+        [("889cc2e-window", "job.sql"), ("889cc2e-subquery", "job.sql"), ("889cc2e-view", "view.sql")]
+    {
         let archive = with_tables(name).await;
-        assert_refused(&archive, &["pipeline", "run", "--from-savepoint", "savepoint", "--detach"], &["0.1.1", reason]);
+        archive.assert_refused(&["pipeline", "run", "--from-savepoint", "savepoint", "--detach"], &["a plan of 0.1.1"]);
         let script = from_archived_savepoint(&archive, &archive.text(statement));
-        assert_refused(&archive, &["sql", "-e", &script], &["the savepoint has the state of", "0.1.1", reason]);
+        archive.assert_refused(&["sql", "-e", &script], &["the savepoint has the state of", "a plan of 0.1.1"]);
         assert_eq!(archive.run(&["sql", "--format", "csv", "-e", "SHOW JOBS"]).lines().skip(1).count(), 0);
     }
 }
@@ -93,7 +71,7 @@ async fn wrong_jobs_in_a_data_directory_stop_and_one_that_is_confirmed_continues
     until_it_selects(&archive, "SELECT COUNT(*) AS n FROM sums", "\"n\"\n0\n").await;
 
     let as_the_job = |statement: &str| format!("SET 'pipeline.name' = 'sums'; {statement}");
-    assert_refused(&archive, &["sql", "-e", &as_the_job(&archive.text("job.sql"))], &["exists"]);
+    archive.assert_refused(&["sql", "-e", &as_the_job(&archive.text("job.sql"))], &["exists"]);
     archive.run(&["sql", "-e", &as_the_job(SUM_OF_ALL_KEYS)]);
     // Only the state has the first two values, 1 and 10.
     until_it_selects(&archive, "SELECT * FROM sums", "\"v\",\"total\"\n100,111\n").await;
@@ -108,7 +86,7 @@ async fn wrong_jobs_in_a_backup_stop_and_keep_their_state_for_a_savepoint() {
     until_the_wrong_jobs_have_failed(&archive).await;
 
     let saved = archive.run(&["pipeline", "stop", "sums", "--savepoint", &archive.path("saved").display().to_string()]);
-    assert_refused(&archive, &["sql", "-e", &from_savepoint(&saved, &archive.text("job.sql"))], &["named windows"]);
+    archive.assert_refused(&["sql", "-e", &from_savepoint(&saved, &archive.text("job.sql"))], &["a plan of 0.1.1"]);
     archive.run(&["sql", "-e", &from_savepoint(&saved, SUM_OF_ALL_KEYS)]);
     until_it_selects(&archive, "SELECT * FROM sums", "\"v\",\"total\"\n100,111\n").await;
 }
@@ -142,5 +120,5 @@ async fn an_edit_that_the_released_planner_ignored_is_refused_for_a_new_job() {
     until_it_selects(&archive, "SELECT * FROM orphans", "\"id\",\"parent\"\n1,2\n").await;
     let saved = archive.run(&["pipeline", "stop", "j", "--savepoint", &archive.path("saved").display().to_string()]);
     let script = from_savepoint(&saved, &insert("LIMIT 1 OFFSET 1"));
-    assert_refused(&archive, &["sql", "-e", &script], &["the savepoint has the state of"]);
+    archive.assert_refused(&["sql", "-e", &script], &["the savepoint has the state of"]);
 }

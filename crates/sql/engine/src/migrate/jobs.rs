@@ -3,7 +3,7 @@
 //! The planner of 0.1.1 got some statements wrong, and stored only the plan. 0.1.2 added the statement's text, and marked
 //! the plans of its corrected planner. It kept a plan of 0.1.1, with the text but unmarked, if the state fitted no other.
 
-use super::{doubts, unchanged};
+use super::unchanged;
 use crate::plan::{FORMAT, Plan};
 use crate::planner::Settings;
 use crate::session::fingerprint::Job;
@@ -95,35 +95,35 @@ impl Legacy {
         }
     }
 
-    /// Why the plan must not run.
-    pub(crate) fn refusal(&self, plan: &Plan) -> Option<Error> {
+    /// Why the plan must not run. A wrong plan is often the right plan of another statement, so only the statement can
+    /// clear one.
+    pub(crate) fn refusal(&self) -> Option<Error> {
         let from_savepoint = format!(
             "SET '{RECOVERY_PATH}' to the job's savepoint (STOP JOB ... WITH SAVEPOINT takes one) and run its statement, \
              which keeps the state that fits; see docs/SQL-CHANGES.md"
         );
-        let (cause, remedy) = match (self, doubts::find(plan)) {
-            (Legacy::Corrected { .. }, _) | (Legacy::Unchecked, None) => return None,
-            (Legacy::Unchecked, Some(doubt)) => (
-                format!("the job has a plan of 0.1.1, which may be wrong: {doubt}"),
+        let (cause, remedy) = match self {
+            Legacy::Corrected { .. } => return None,
+            Legacy::Unchecked => (
+                "the job has a plan of 0.1.1, which may be wrong and has not been compared with its statement",
                 format!("if the job exists, run its INSERT again with its 'pipeline.name'; or {from_savepoint}"),
             ),
-            (Legacy::Differs, doubt) => {
-                let why = doubt.map(|doubt| format!(": {doubt}")).unwrap_or_default();
-                (format!("the job has a plan of 0.1.1, and its statement gives another one today{why}"), from_savepoint)
+            Legacy::Differs => {
+                ("the job has a plan of 0.1.1, and its statement gives another one today", from_savepoint)
             }
         };
         Some(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy))
     }
 
     /// Adds to a restore's refusal why even an unchanged statement may not fit the savepoint.
-    pub(crate) fn explain_misfit(&self, saved: &Plan, error: &Error) -> Error {
+    pub(crate) fn explain_misfit(&self, error: &Error) -> Error {
         let mut cause = error.cause().to_owned();
         let mut remedy = error.remedy().to_owned();
-        if !self.lacks_corrections() {
+        if self.lacks_corrections() {
+            cause += "; the savepoint has a plan of 0.1.1, which may be wrong";
+        } else {
             remedy +=
                 "; if nothing has changed, `keystead pipeline run --from-savepoint` continues with the saved plan";
-        } else if let Some(doubt) = doubts::find(saved) {
-            cause += &format!("; the savepoint has a plan of 0.1.1, which may be wrong: {doubt}");
         }
         Error::new(error.kind(), cause).with_remedy(remedy)
     }

@@ -1,7 +1,6 @@
 //! Reads what earlier releases have stored, and converts it to today's form.
 
 pub(crate) mod definitions;
-mod doubts;
 pub mod jobs;
 mod review;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::syntax::Statement;
 use serde_json::{Value as Json, json};
 
 const TABLES: &str = "
-    CREATE TABLE t (k INT, v INT, f DOUBLE, b BYTES, ts TIMESTAMP(3), twice AS v * 2, pt AS PROCTIME(), WATERMARK FOR ts AS ts)
+    CREATE TABLE t (k INT, v INT, f DOUBLE, ts TIMESTAMP(3), twice AS v * 2, pt AS PROCTIME(), WATERMARK FOR ts AS ts)
       WITH ('connector' = 'datagen');
     CREATE TABLE o (s STRING) WITH ('connector' = 'blackhole');
     CREATE VIEW large AS SELECT * FROM t WHERE v > 5;";
@@ -31,52 +31,19 @@ fn refusal(arguments: &Json) -> Option<String> {
 }
 
 #[test]
-fn a_plan_that_a_corrected_mistake_could_give_does_not_run_until_it_is_confirmed() {
-    for (query, doubt) in [
-        ("SELECT SUM(v) OVER (ORDER BY pt) AS x FROM t", "named windows"),
-        ("SELECT v AS x FROM t ORDER BY v LIMIT 2", "named windows"),
-        ("SELECT v AS x FROM t WHERE k NOT IN (SELECT v FROM t)", "subqueries"),
-        ("SELECT (SELECT MAX(v) FROM t) AS x FROM t", "subqueries"),
-        ("SELECT k AS x FROM t JOIN (SELECT v, COUNT(*) FROM t GROUP BY v) u ON k = u.v", "subqueries"),
-        ("SELECT u.k AS x FROM t LEFT JOIN t u ON t.k = u.k", "USING"),
-        ("SELECT u.v AS x FROM t JOIN t u ON t.k IS NOT DISTINCT FROM u.k", "IS NOT DISTINCT FROM"),
-        ("SELECT CAST(f AS DECIMAL(30, 15)) AS x FROM t", "rounded"),
-        ("SELECT (k = v) = (k > 1) AS x FROM t", "precedence"),
-        ("SELECT CAST(ts AS TIME) AS x FROM t", "TIME(p)"),
-        ("SELECT UUID() AS x FROM t", "UUID"),
-        ("SELECT b = X'5C783030' AS x FROM t", "beside bytes"),
-    ] {
-        let plan = plan(&insert(query), None);
-        assert_eq!(refusal(&job::arguments(&plan, None).unwrap()), None, "{query}");
-        let arguments = released(plan);
-        assert!(refusal(&arguments).is_some_and(|cause| cause.contains(doubt)), "{query}: {:?}", refusal(&arguments));
-        assert_eq!(refusal(&with_verdict(&arguments, true)), None, "{query}");
-    }
-}
+fn a_plan_of_the_faulty_planner_runs_only_when_its_statement_has_confirmed_it() {
+    // A filter that the planner left out would give this plan too.
+    let query = "SELECT v AS x FROM t";
+    let plan = plan(&insert(query), None);
+    assert_eq!(refusal(&job::arguments(&plan, None).unwrap()), None);
 
-#[test]
-fn only_a_view_is_in_doubt_for_a_comparison_with_the_clock() {
-    let query = "SELECT v AS x FROM t WHERE ts > NOW() - INTERVAL '1' HOUR";
-    let view = plan(&format!("{TABLES} CREATE MATERIALIZED VIEW m AS {query}"), None);
-    assert!(refusal(&released(view)).is_some_and(|cause| cause.contains("NOW()")));
-    assert_eq!(refusal(&released(plan(&insert(query), None))), None);
-}
-
-#[test]
-fn a_sound_plan_runs_unless_its_statement_is_known_to_give_another() {
-    for query in [
-        "SELECT SUM(v) AS x FROM large WHERE (k > 1) IS TRUE GROUP BY k",
-        "SELECT SUM(v) OVER (PARTITION BY k ORDER BY ts) AS x FROM t",
-        "SELECT u.v AS x FROM t JOIN t u ON t.k = u.k AND t.v < u.v",
-        "SELECT CAST(f AS DECIMAL(10, 2)) AS x FROM t",
-    ] {
-        let mut arguments = released(plan(&insert(query), None));
-        assert_eq!(refusal(&arguments), None, "{query}");
-        assert!(refusal(&with_verdict(&arguments, false)).is_some_and(|cause| cause.contains("another one today")));
-        // So 0.1.2 stored a plan that it had kept for the sake of the state.
-        arguments[job::STATEMENT] = query.into();
-        assert!(refusal(&arguments).is_some(), "{query}");
-    }
+    let mut arguments = released(plan);
+    assert!(refusal(&arguments).is_some_and(|cause| cause.contains("has not been compared")));
+    assert_eq!(refusal(&with_verdict(&arguments, true)), None);
+    assert!(refusal(&with_verdict(&arguments, false)).is_some_and(|cause| cause.contains("another one today")));
+    // So 0.1.2 stored a plan that it had kept for the sake of the state.
+    arguments[job::STATEMENT] = query.into();
+    assert!(refusal(&arguments).is_some_and(|cause| cause.contains("another one today")));
 }
 
 #[test]

@@ -179,7 +179,7 @@ pub fn factory(functions: Functions) -> Factory {
         let mut dataflow = on_own_stack(|| {
             let saved = SavedPlan::read(arguments)?;
             let mut dataflow = dataflow::build(&saved.plan, &functions)?;
-            dataflow.refusal = saved.legacy.and_then(|legacy| legacy.refusal(&saved.plan));
+            dataflow.refusal = saved.legacy.and_then(|legacy| legacy.refusal());
             Ok(dataflow)
         })?;
         let (arguments, functions) = (arguments.clone(), functions.clone());

@@ -92,7 +92,7 @@ impl Session {
 
 fn check(report: &Report, savepoint: &Savepoint, saved: &SavedPlan) -> keystead_stream::Result<()> {
     report.check(savepoint.may_drop).map_err(|error| match &saved.legacy {
-        Some(legacy) => legacy.explain_misfit(&saved.plan, &error),
+        Some(legacy) => legacy.explain_misfit(&error),
         None => error,
     })
 }

@@ -99,6 +99,7 @@ class FullUpgrade(Upgrade):
             self.features.use_all(0)
 
     def after(self) -> None:
+        self.sql.confirm_released_job(self.grid)
         super().after()
         self.check_at(1)
         self.save("after the upgrade", 1)
@@ -113,7 +114,8 @@ class FullUpgrade(Upgrade):
         for saved in self.saved:
             saved.restore_backup()
             saved.restore_savepoint(planned_again=True)
-            saved.restore_savepoint(planned_again=False)
+            if not saved.needs_statement:
+                saved.restore_savepoint(planned_again=False)
 
 
 def under_load(grid: Grid) -> None:

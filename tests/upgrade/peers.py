@@ -97,6 +97,11 @@ class Grid:
                 process.kill()
                 process.wait()
 
+    @property
+    def current(self) -> Path:
+        """The program of the peers, which SQL needs as its client."""
+        return self.programs[0]
+
     def address(self, peer: int) -> str:
         return f"127.0.0.1:{self.first_port + peer}"
 

@@ -84,5 +84,15 @@ def check_examples(grid: Grid) -> None:
         blocks = re.findall(r"^```python\n(.*?)^```", (source / "clients/python/README.md").read_text(), re.M | re.S)
         assert blocks
         script = "".join(blocks).replace("keystead.connect()", f"keystead.connect(timeout={PATIENCE})")
-        python(grid, [package_folder(grid.release)], "-c", script)
-        say("the examples of the old Python package work")
+        if grid.release.has_tables:
+            check_sql_is_refused(grid)
+        python(grid, [], "-c", script)
+        say("the examples of the old Python package work with today's")
+
+
+def check_sql_is_refused(grid: Grid) -> None:
+    """The clients of 0.1.2 would miss warnings and row counts, so the changelog has them upgraded with the peers."""
+    script = "import keystead\ntry: list(keystead.connect().sql('SELECT 1'))\nexcept keystead.KeysteadError as e: print(e)"
+    refusal = python(grid, [package_folder(grid.release)], "-c", script)
+    assert "KS1001" in refusal and "upgrade" in refusal, refusal
+    say("the old Python package is told to upgrade for SQL")

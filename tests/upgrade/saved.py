@@ -29,6 +29,11 @@ class Saved:
         self.checks = [close() for close in brackets if close]
         say(f"a savepoint and a backup are taken {when}")
 
+    @property
+    def needs_statement(self) -> bool:
+        """A plan of 0.1.1 does not run without its statement."""
+        return self.program == self.grid.old and not self.grid.release.has_tables
+
     @contextmanager
     def new_grid(self, partitions: int) -> Iterator[Grid]:
         folder = Path(tempfile.mkdtemp(dir=self.grid.folder)) / "restored"
@@ -40,6 +45,8 @@ class Saved:
     def restore_backup(self) -> None:
         with self.new_grid(partitions=2) as restored:
             restored.run(self.program, "restore", self.backup)
+            if self.needs_statement:
+                self.sql.confirm_released_job(restored)
             self.entries.check(restored, same_revisions=False)
             for check in self.checks:
                 check(restored)
@@ -47,10 +54,10 @@ class Saved:
 
     def restore_savepoint(self, *, planned_again: bool) -> None:
         with self.new_grid(partitions=2) as restored:
-            restored.sql(self.program, SOURCES + sinks("report"))
+            restored.sql(restored.new, SOURCES + sinks("report"))
             if planned_again:
                 recovery = f"SET 'execution.state-recovery.path' = '{self.savepoint}';"
-                restored.sql(self.program, recovery + statement("report"))
+                restored.sql(restored.new, recovery + statement("report"))
             else:
                 restored.run(self.program, "pipeline", "run", "--from-savepoint", self.savepoint)
             # A savepoint has no maps or files, so what the original had written by then may be missing.

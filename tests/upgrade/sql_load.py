@@ -179,6 +179,11 @@ class SqlLoad(Load):
         self.grid.sql(program, sinks(job) + statement(job), peer)
         self.jobs.append(job)
 
+    def confirm_released_job(self, grid: Grid) -> None:
+        """Follows the changelog: an insert of 0.1.1 continues when its statement is run again."""
+        if not grid.release.has_tables:
+            grid.sql(grid.new, statement("report"))
+
     def arrive(self, source: str, number: int, rows: Iterable[Iterable[object]]) -> None:
         draft = self.grid.folder / "in" / source / ".draft"
         draft.write_text("".join(",".join(map(str, row)) + "\n" for row in rows))
@@ -203,8 +208,7 @@ class SqlLoad(Load):
         self.round(days_later=1)
         expected = self.expected()
         assert all(expected.values())
-        for program in (self.grid.old, self.grid.new):
-            compare(self.grid, program, expected)
+        compare(self.grid, self.grid.new, expected)
         return f"{len(self.orders)} orders give the {sum(map(len, expected.values()))} rows of a recomputation"
 
     def copy_input(self, restored: Grid) -> None:
@@ -215,7 +219,7 @@ class SqlLoad(Load):
                 (restored.folder / "in" / source / f"{number:05}.csv").unlink(missing_ok=True)
 
     def published(self, tables: Iterable[str]) -> Results:
-        return {table: read(self.grid, self.grid.old, table) for table in tables}
+        return {table: read(self.grid, self.grid.current, table) for table in tables}
 
     def bracket(self) -> Callable[[], Check]:
         tables = list(self.expected())

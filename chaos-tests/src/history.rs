@@ -5,7 +5,8 @@
 
 use crate::trace;
 use keystead::types::AckLevel;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An operation on one key. Values are numbers; workloads write each value once.
@@ -124,13 +125,9 @@ pub struct History {
 }
 
 impl History {
-    fn recorded(&self) -> std::sync::MutexGuard<'_, Recorded> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records an invocation. The outcome is unknown until one is recorded.
     pub fn invoke(&self, client: u32, key: &str, action: Action, level: AckLevel) -> OperationId {
-        let mut recorded = self.recorded();
+        let mut recorded = self.recorded.lock();
         recorded.order += 1;
         let operation = Operation {
             client,
@@ -164,7 +161,7 @@ impl History {
     }
 
     fn end(&self, id: OperationId, outcome: Outcome, level: Option<AckLevel>) {
-        let mut recorded = self.recorded();
+        let mut recorded = self.recorded.lock();
         recorded.order += 1;
         let order = recorded.order;
         let operation = &mut recorded.operations[id.0];
@@ -176,11 +173,11 @@ impl History {
 
     /// The current position in the global event order.
     pub fn mark(&self) -> u64 {
-        self.recorded().order
+        self.recorded.lock().order
     }
 
     /// All operations so far, in the order of invocation.
     pub fn operations(&self) -> Vec<Operation> {
-        self.recorded().operations.clone()
+        self.recorded.lock().operations.clone()
     }
 }

@@ -8,9 +8,10 @@ use crate::disk::{Mount, SimDisk};
 use crate::network::{Cuts, DatagramLoss, SimNetwork, SimTransport};
 use crate::ports::{SimClock, SimRandom};
 use keystead::clock::Gate;
+use parking_lot::Mutex;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
 
 /// A command from the nemesis to a machine's gate. A task on the machine executes it, because a host's clock can only
@@ -109,7 +110,7 @@ impl Machine {
 
     /// Sends a command to the current incarnation's gate. Ignored while the machine is down.
     pub fn order(&self, order: GateOrder) {
-        if let Some(orders) = &*self.parts.orders.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(orders) = &*self.parts.orders.lock() {
             let _ = orders.send(order);
         }
     }
@@ -145,7 +146,7 @@ impl Machine {
 
     fn listen(&self) -> mpsc::UnboundedReceiver<GateOrder> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        *self.parts.orders.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.parts.orders.lock() = Some(sender);
         receiver
     }
 

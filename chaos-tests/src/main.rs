@@ -5,11 +5,12 @@ use chaos_tests::runner::{self, Scenario, Verdict};
 use chaos_tests::{mutants, processes, scenario, tally, trace};
 use clap::{Parser, Subcommand};
 use keystead::clock::Instant;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
 /// The allocator of the `keystead` command, as which this program also runs.
@@ -248,7 +249,7 @@ fn simulate(seeds: Range<u64>, jobs: usize, options: &Options) -> anyhow::Result
             let (sender, waiting) = (sender.clone(), &waiting);
             scope.spawn(move || {
                 loop {
-                    let next = waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+                    let next = waiting.lock().pop_front();
                     let Some(seed) = next.filter(|_| !is_over()) else { return };
                     let report = run_seed(seed, options).unwrap_or_else(|error| broken(seed, &error));
                     if sender.send(report).is_err() {

@@ -7,12 +7,13 @@
 use anyhow::{Context, bail};
 use clap::Args;
 use keystead_base::planted::Bug;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
 /// Real time after which a run counts as hung. A planted bug can cause a hang, but that does not count as catching it.
@@ -284,10 +285,6 @@ fn check_of(violation: &str) -> Option<&str> {
     violation.split_once(": ").map(|(check, _)| check)
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Runs seeds in order until `is_last` accepts one, and returns the violations of that seed and all earlier ones.
 fn each(
     seeds: impl IntoIterator<Item = u64>,
@@ -297,15 +294,15 @@ fn each(
     is_last: impl Fn(&[String]) -> bool + Sync,
 ) -> anyhow::Result<BTreeMap<u64, Vec<String>>> {
     let waiting: Mutex<Vec<u64>> = Mutex::new(seeds.into_iter().collect());
-    lock(&waiting).sort_unstable_by(|a, b| b.cmp(a));
+    waiting.lock().sort_unstable_by(|a, b| b.cmp(a));
     let (found, failed) = (Mutex::new(BTreeMap::new()), Mutex::new(None));
     let last = AtomicU64::new(u64::MAX);
     std::thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {
                 loop {
-                    let Some(seed) = lock(&waiting).pop() else { return };
-                    if seed > last.load(Ordering::Relaxed) || lock(&failed).is_some() {
+                    let Some(seed) = waiting.lock().pop() else { return };
+                    if seed > last.load(Ordering::Relaxed) || failed.lock().is_some() {
                         return;
                     }
                     match run_one(seed, bug, scenario) {
@@ -313,18 +310,18 @@ fn each(
                             if is_last(&violations) {
                                 last.fetch_min(seed, Ordering::Relaxed);
                             }
-                            lock(&found).insert(seed, violations);
+                            found.lock().insert(seed, violations);
                         }
-                        Err(error) => *lock(&failed) = Some(error),
+                        Err(error) => *failed.lock() = Some(error),
                     }
                 }
             });
         }
     });
-    if let Some(error) = failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
+    if let Some(error) = failed.into_inner() {
         return Err(error);
     }
-    let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut found = found.into_inner();
     found.retain(|seed, _| *seed <= last.load(Ordering::Relaxed));
     Ok(found)
 }

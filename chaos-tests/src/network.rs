@@ -9,9 +9,10 @@ mod streams;
 pub use datagrams::{DatagramLoss, SimTransport};
 pub use streams::SimNetwork;
 
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// The directions that are currently cut. turmoil refuses a connection across a cut immediately, whereas a real network
@@ -32,7 +33,7 @@ struct Held {
 impl Cuts {
     /// Marks one direction as cut or whole.
     pub fn set(&self, from: IpAddr, to: IpAddr, cut: bool) {
-        let mut all = self.cut.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.cut.lock();
         if cut {
             all.insert((from, to));
         } else {
@@ -42,23 +43,19 @@ impl Cuts {
 
     /// Whether either direction is cut.
     fn between(&self, from: IpAddr, to: IpAddr) -> bool {
-        let all = self.cut.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.cut.lock();
         all.contains(&(from, to)) || all.contains(&(to, from))
     }
 
     /// Whether streams are stalled in either direction.
     fn holds(&self, from: IpAddr, to: IpAddr) -> bool {
-        let held = self.held();
+        let held = self.held.lock();
         held.directions.contains(&(from, to)) || held.directions.contains(&(to, from))
-    }
-
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stalls or resumes streams in one direction. No data is lost, as with TCP retransmission; datagrams pass.
     pub fn hold(&self, from: IpAddr, to: IpAddr, hold: bool) {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         if hold {
             held.directions.insert((from, to));
         } else {
@@ -71,7 +68,7 @@ impl Cuts {
 
     /// Ready unless this direction is stalled; otherwise wakes the task on the next change.
     fn poll_free(&self, from: IpAddr, to: IpAddr, context: &Context<'_>) -> Poll<()> {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         if !held.directions.contains(&(from, to)) {
             return Poll::Ready(());
         }
@@ -93,9 +90,9 @@ mod tests {
         cuts.hold(a, b, true);
         assert!(cuts.poll_free(a, b, &context).is_pending() && cuts.poll_free(b, a, &context).is_ready());
         assert!(cuts.holds(b, a), "no connection is made meanwhile");
-        assert_eq!(cuts.held().waiting.len(), 1);
+        assert_eq!(cuts.held.lock().waiting.len(), 1);
         cuts.hold(a, b, false);
         assert!(cuts.poll_free(a, b, &context).is_ready() && !cuts.holds(a, b));
-        assert!(cuts.held().waiting.is_empty(), "woken");
+        assert!(cuts.held.lock().waiting.is_empty(), "woken");
     }
 }

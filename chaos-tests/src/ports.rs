@@ -4,9 +4,10 @@
 
 use crate::dice::Dice;
 use keystead::clock::{Gate, Random, ThreadKind, Threads, WallClock};
+use parking_lot::Mutex;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -71,7 +72,7 @@ impl SimRandom {
 
 impl Random for SimRandom {
     fn next_u64(&self) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+        self.0.lock().next_u64()
     }
 }
 

@@ -5,8 +5,9 @@
 
 use crate::answers::Gap;
 use keystead::clock::{self, Instant, JoinHandle};
+use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Sampling interval.
@@ -96,10 +97,6 @@ pub struct Watch {
     work: JoinHandle<()>,
 }
 
-fn locked(seen: &Mutex<Host>) -> MutexGuard<'_, Host> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Watch {
     /// Starts sampling; `now` is the time since the load started.
     pub fn begin(now: Duration) -> Watch {
@@ -107,7 +104,7 @@ impl Watch {
         let to = seen.clone();
         let work = clock::spawn(async move {
             while let Ok(stat) = std::fs::read_to_string("/proc/stat") {
-                locked(&to).see(now + begun.elapsed(), &stat);
+                to.lock().see(now + begun.elapsed(), &stat);
                 clock::sleep(POLL_INTERVAL).await;
             }
         });
@@ -117,7 +114,7 @@ impl Watch {
     /// Stops sampling and returns the samples.
     pub fn end(self) -> Host {
         self.work.abort();
-        std::mem::take(&mut *locked(&self.seen))
+        std::mem::take(&mut *self.seen.lock())
     }
 }
 

@@ -12,9 +12,10 @@ use crate::ledger::Ledger;
 use anyhow::Result;
 use keystead::clock::{self, Instant, JoinHandle};
 use keystead::error::Error;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -136,12 +137,12 @@ impl Load {
 
     /// Sends more requests to these partitions and fewer to the others; the total rate is unchanged.
     pub fn focus_on(&self, partitions: Vec<u16>) {
-        *self.shared.close.lock().unwrap_or_else(PoisonError::into_inner) = partitions;
+        *self.shared.close.lock() = partitions;
     }
 
     /// The operations that completed at or after `then`.
     pub fn answers_since(&self, then: Duration) -> Vec<Answer> {
-        self.shared.noted().answers.iter().filter(|answer| answer.ended >= then).copied().collect()
+        self.shared.noted.lock().answers.iter().filter(|answer| answer.ended >= then).copied().collect()
     }
 
     /// Stops the load, waits for operations in flight, and reads every key once more.
@@ -156,7 +157,7 @@ impl Load {
         for reader in readers.collect::<Vec<_>>() {
             reader.await??;
         }
-        let noted = std::mem::take(&mut *self.shared.noted());
+        let noted = std::mem::take(&mut *self.shared.noted.lock());
         let (violations, unknown) = (self.shared.ledger.violations(), self.shared.ledger.unknown());
         let (answers, errors, late) = (noted.answers, noted.errors, noted.late);
         Ok(Finished { answers, errors, late, unknown, lost: violations.lost, twice: violations.twice })
@@ -190,13 +191,9 @@ impl Finished {
 }
 
 impl Shared {
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The partition of operation `at`, and whether it is a write.
     fn turn(&self, at: u64) -> (usize, bool) {
-        let close = self.close.lock().unwrap_or_else(PoisonError::into_inner);
+        let close = self.close.lock();
         turn(at, self.keys.partitions(), &close)
     }
 
@@ -212,7 +209,7 @@ impl Shared {
 
     fn note(&self, begun: Duration, partition: usize, kind: Kind, caller: &Caller, error: Option<&Error>) {
         let ended = self.begun.elapsed();
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         noted.answers.push(Answer { begun, ended, partition: partition as u16, kind, good: error.is_none() });
         if let Some(error) = error {
             let which = format!("{}: {kind:?}: {} {:?}", caller.name(), error.code, error.code);
@@ -225,7 +222,7 @@ impl Shared {
     }
 
     fn was_late(&self, by: Duration) {
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         noted.late = noted.late.max(by);
     }
 

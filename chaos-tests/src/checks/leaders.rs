@@ -4,8 +4,9 @@
 //! 2014), figure 3: Election Safety.
 
 use super::Violation;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 #[derive(Debug, Default)]
 struct Seen {
@@ -22,7 +23,7 @@ pub struct LeaderLog {
 impl LeaderLog {
     /// `node` says that it leads `group` in `term`.
     pub fn leader_observed(&self, group: u32, term: u64, node: &str) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         match seen.leaders.get(&(group, term)) {
             Some(known) if known == node => {}
             Some(known) => {
@@ -38,7 +39,7 @@ impl LeaderLog {
 
     /// The last known leader of one group, selected by `number`.
     pub fn leader(&self, number: u64) -> Option<String> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         let newest: BTreeMap<u32, &String> = seen.leaders.iter().map(|((group, _), node)| (*group, node)).collect();
         let chosen = number.checked_rem(newest.len() as u64)?;
         newest.into_values().nth(chosen as usize).cloned()
@@ -46,17 +47,17 @@ impl LeaderLog {
 
     /// The node that has led this group last.
     pub fn leader_of(&self, group: u32) -> Option<String> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map(|(_, node)| node.clone())
     }
 
     /// The violations so far.
     pub fn violations(&self) -> Vec<Violation> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).violations.clone()
+        self.seen.lock().violations.clone()
     }
 
     /// How many leaderships there were.
     pub fn leaderships(&self) -> usize {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).leaders.len()
+        self.seen.lock().leaders.len()
     }
 }

@@ -8,8 +8,9 @@ use keystead::client::Client;
 use keystead::clock::{self, JoinHandle};
 use keystead::error::Error;
 use keystead::types::Value;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -121,10 +122,6 @@ pub(super) struct Load {
     _workers: Vec<JoinHandle<()>>,
 }
 
-fn lock(book: &Mutex<Book>) -> MutexGuard<'_, Book> {
-    book.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 struct Worker {
     number: usize,
     client: Client,
@@ -164,13 +161,13 @@ impl Worker {
             _ => {
                 let result = self.client.increment(COUNTERS, &key, 1).await.map(|number| number.value);
                 let (ended, error) = outcome(result);
-                let mut book = lock(&self.book);
+                let mut book = self.book.lock();
                 let wrong = book.counters.entry(key.clone()).or_default().ended(ended);
                 book.findings.extend(wrong.map(|wrong| format!("{key}: {wrong}")));
                 (ended, error)
             }
         };
-        let mut book = lock(&self.book);
+        let mut book = self.book.lock();
         match ended {
             Outcome::Acknowledged(_) => book.acknowledged += 1,
             Outcome::Unknown => book.unknown += 1,
@@ -186,7 +183,7 @@ impl Worker {
 
     fn entry(&self, key: &str, wrote: Option<u64>, result: Result<i64, Error>) -> (Outcome, Option<Error>) {
         let (ended, error) = outcome(result);
-        lock(&self.book).entries.entry(key.to_owned()).or_default().ended(wrote, ended);
+        self.book.lock().entries.entry(key.to_owned()).or_default().ended(wrote, ended);
         (ended, error)
     }
 }
@@ -206,12 +203,12 @@ impl Load {
 
     /// Operations that were acknowledged until now.
     pub(super) fn acknowledged(&self) -> u64 {
-        lock(&self.book).acknowledged
+        self.book.lock().acknowledged
     }
 
     /// Errors that were answered until now, by code.
     pub(super) fn errors(&self) -> BTreeMap<String, u64> {
-        lock(&self.book).errors.clone()
+        self.book.lock().errors.clone()
     }
 
     /// Waits for `count` more acknowledged operations; `false` on timeout.
@@ -247,7 +244,7 @@ impl Load {
     /// Reads every key linearizably and returns the violations.
     pub(super) async fn check(&self) -> Vec<String> {
         let (entries, counters) = {
-            let mut book = lock(&self.book);
+            let mut book = self.book.lock();
             if !book.findings.is_empty() {
                 return std::mem::take(&mut book.findings);
             }

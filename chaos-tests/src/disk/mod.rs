@@ -19,10 +19,11 @@ use crate::dice::Dice;
 use database::Database;
 use files::Files;
 use names::Names;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Operation counters of a disk.
@@ -110,20 +111,16 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Mounts the disk for one incarnation of a process; the next crash invalidates the mount.
     pub fn mount(&self) -> Mount {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.off = false;
         Mount::new(self.clone(), state.generation)
     }
 
     /// Power loss: drops unsynced data as the seed decides, and invalidates mounts and locks.
     pub fn crash(&self) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         state.files.crash(&mut state.dice);
         state.names.crash(&mut state.dice);
         state.database.crash(&mut state.dice);
@@ -134,7 +131,7 @@ impl SimDisk {
 
     /// Power loss with the worst outcome: nothing that was not synced is left.
     pub fn crash_hard(&self) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         state.files.forget_unsynced();
         state.names.forget_unsynced();
         state.database.forget_unflushed();
@@ -145,66 +142,66 @@ impl SimDisk {
 
     /// Process crash: files keep all data, but mounts, locks and the database's in-memory state are lost.
     pub fn kill(&self) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         state.database.crash(&mut state.dice);
         state.end_life();
     }
 
     /// Cuts power in the middle of the n-th change from now.
     pub fn power_off_after(&self, changes: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults.power_off = Some(state.counts.changes + changes.max(1));
     }
 
     /// Whether power failed during a change; the simulation must then crash the machine.
     pub fn has_lost_power(&self) -> bool {
-        self.state().power_lost
+        self.state.lock().power_lost
     }
 
     /// The n-th sync of a file from now fails, and what it covered will never be durable.
     pub fn fail_sync_after(&self, syncs: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults.fail_sync = Some(state.counts.file_syncs + syncs.max(1));
     }
 
     /// Makes the disk acknowledge file syncs without performing them. No software survives crashes on such a disk; it
     /// tests that the checks notice.
     pub fn set_lying(&self, lying: bool) {
-        self.state().faults.lying = lying;
+        self.state.lock().faults.lying = lying;
     }
 
     /// Limits the capacity; `None` for no limit. Existing data stays.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        self.state().faults.capacity = bytes;
+        self.state.lock().faults.capacity = bytes;
     }
 
     /// Cancels pending faults, except that a lying disk keeps lying.
     pub fn clear_faults(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults = Faults { lying: state.faults.lying, ..Faults::default() };
     }
 
     /// The n-th write to a file from now fails; a part of it may have been written.
     pub fn fail_write_after(&self, writes: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults.fail_write = Some(state.counts.writes + writes.max(1));
     }
 
     /// Cancels pending write and sync failures.
     pub fn clear_errors(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults.fail_write = None;
         state.faults.fail_sync = None;
     }
 
     /// Delays each log write by `lag`.
     pub fn set_lag(&self, lag: Duration) {
-        self.state().faults.lag = lag;
+        self.state.lock().faults.lag = lag;
     }
 
     /// The disk is replaced by an empty one. The machine must be down.
     pub fn replace(&self) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         state.files = Files::default();
         state.names = Names::default();
         state.database = Database::default();
@@ -216,22 +213,22 @@ impl SimDisk {
 
     /// How often it was replaced.
     pub fn replaced(&self) -> u32 {
-        self.state().replaced
+        self.state.lock().replaced
     }
 
     /// Whether bytes of it were damaged.
     pub fn is_damaged(&self) -> bool {
-        self.state().damaged
+        self.state.lock().damaged
     }
 
     /// Whether a write or sync has failed in this incarnation.
     pub fn has_failed(&self) -> bool {
-        self.state().failed
+        self.state.lock().failed
     }
 
     /// Whether its capacity is limited.
     pub fn has_limit(&self) -> bool {
-        self.state().faults.capacity.is_some()
+        self.state.lock().faults.capacity.is_some()
     }
 
     /// The end of a file's durable bytes, excluding trailing zeros.
@@ -239,7 +236,7 @@ impl SimDisk {
     /// # Errors
     /// `NotFound` if there is no such file.
     pub fn written_end(&self, path: &Path) -> io::Result<u64> {
-        let state = self.state();
+        let state = self.state.lock();
         state.files.written_end(state.names.file(path)?)
     }
 
@@ -248,7 +245,7 @@ impl SimDisk {
     /// # Errors
     /// `NotFound` without such a file or byte.
     pub fn rot(&self, path: &Path, offset: u64) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let file = state.names.file(path)?;
         state.files.rot(file, offset)?;
         state.damaged = true;
@@ -257,22 +254,22 @@ impl SimDisk {
 
     /// The paths of all files, sorted.
     pub fn paths(&self) -> Vec<PathBuf> {
-        self.state().names.paths()
+        self.state.lock().names.paths()
     }
 
     /// When a file was written to last, in simulated time.
     pub fn last_write(&self) -> Duration {
-        self.state().last_write
+        self.state.lock().last_write
     }
 
     /// The operation counters.
     pub fn counts(&self) -> DiskCounts {
-        self.state().counts
+        self.state.lock().counts
     }
 
     /// Bytes in use.
     pub fn used(&self) -> u64 {
-        self.state().files.used()
+        self.state.lock().files.used()
     }
 }
 

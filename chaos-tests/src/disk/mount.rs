@@ -27,13 +27,13 @@ impl Mount {
 
     /// Runs an atomic change, which does not happen if power fails.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         state.change_or_off(self.generation)?;
         change(&mut state)
     }
 
     fn read<T>(&self, read: impl FnOnce(&State) -> io::Result<T>) -> io::Result<T> {
-        let state = self.disk.state();
+        let state = self.disk.state.lock();
         state.alive(self.generation)?;
         read(&state)
     }
@@ -142,12 +142,12 @@ impl Disk for Mount {
     }
 
     fn lag(&self) -> Duration {
-        self.disk.state().faults.lag
+        self.disk.state.lock().faults.lag
     }
 
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn DirLock>> {
         self.read(|state| state.names.list(dir).map(drop))?;
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         if !state.locks.insert(dir.to_owned()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
@@ -164,7 +164,7 @@ impl DirLock for Lock {}
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        let mut state = self.mount.disk.state();
+        let mut state = self.mount.disk.state.lock();
         if state.generation == self.mount.generation {
             state.locks.remove(&self.dir);
         }
@@ -200,7 +200,7 @@ impl DiskFile for OpenFile {
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.check_writable()?;
-        let mut state = self.mount.disk.state();
+        let mut state = self.mount.disk.state.lock();
         if state.change(self.mount.generation)? {
             // Power fails in the middle of the write.
             let part = state.dice.index(bytes.len() + 1);

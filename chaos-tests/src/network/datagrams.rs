@@ -10,11 +10,12 @@ use crate::trace;
 use chitchat::ChitchatEnvelope;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport};
 use keystead::clock::Gate;
+use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use turmoil::net::UdpSocket;
 
@@ -109,7 +110,7 @@ struct SimSocket {
 impl SimSocket {
     fn is_lost(&self) -> bool {
         let share = self.loss.get();
-        share > 0 && self.dice.lock().unwrap_or_else(PoisonError::into_inner).per_mille(share)
+        share > 0 && self.dice.lock().per_mille(share)
     }
 }
 

@@ -15,9 +15,10 @@ use keystead::clock::sleep;
 use keystead::error::{Error, Result};
 use keystead::types::{KeyCodec, ValueCodec};
 use keystead_net::TcpFrom;
+use parking_lot::Mutex;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Time for one call: longer than an election, shorter than the longest fault.
@@ -60,12 +61,12 @@ pub struct Common {
 impl Common {
     /// Records a violation.
     pub fn violation(&self, check: &'static str, what: String) {
-        self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(Violation { check, what });
+        self.violations.lock().push(Violation { check, what });
     }
 
     /// The peers' addresses, rotated for each client.
     pub fn endpoints(&self, client: u32) -> Vec<String> {
-        let mut endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut endpoints = self.endpoints.lock().clone();
         let by = client as usize % endpoints.len().max(1);
         endpoints.rotate_left(by);
         endpoints

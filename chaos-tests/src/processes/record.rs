@@ -6,7 +6,8 @@
 use crate::history::{Action, Operation, Outcome};
 use keystead::clock::Instant;
 use keystead::types::AckLevel;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 #[derive(Debug, Default)]
 struct Noted {
@@ -28,14 +29,10 @@ impl Default for Record {
 }
 
 impl Record {
-    fn noted(&self) -> std::sync::MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records an invocation. The outcome is unknown until one is recorded.
     pub fn invoke(&self, client: u32, key: &str, action: Action) -> usize {
         let at = self.begun.elapsed();
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         noted.order += 1;
         let operation = Operation {
             client,
@@ -53,7 +50,7 @@ impl Record {
 
     /// How it ended; an acknowledgement names its level.
     pub fn end(&self, operation: usize, outcome: Outcome, level: Option<AckLevel>) {
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         noted.order += 1;
         let order = noted.order;
         if let Some(operation) = noted.operations.get_mut(operation) {
@@ -65,11 +62,11 @@ impl Record {
 
     /// The current position in the global event order.
     pub fn mark(&self) -> u64 {
-        self.noted().order
+        self.noted.lock().order
     }
 
     /// All operations so far, in the order of invocation.
     pub fn operations(&self) -> Vec<Operation> {
-        self.noted().operations.clone()
+        self.noted.lock().operations.clone()
     }
 }

@@ -17,9 +17,10 @@ use crate::history::{Operation, Outcome};
 use anyhow::Context;
 use keystead::client::Client;
 use keystead::clock::{self, Instant, JoinHandle};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The fault-free time at the start of a round.
@@ -108,7 +109,7 @@ impl Run {
             fleet.look().await?;
             fleet.heal().await?;
             fleet.timeline.note("mended");
-            *common.endpoints.lock().unwrap_or_else(PoisonError::into_inner) = fleet.endpoints();
+            *common.endpoints.lock() = fleet.endpoints();
         }
         let judge = self.judge().await?;
         match converge::converged(&self.fleet, &judge, &change, &self.pulse).await {
@@ -194,7 +195,7 @@ impl Run {
         let read = clients::read_all(judge, &keys, &common.record, &self.pulse, FINISH_WITHIN).await;
         let found = |what| Violation { check: "reads after all is mended", what };
         let finals = read.map_err(|what| outcomes.violations.push(found(what))).unwrap_or_default();
-        outcomes.violations.append(&mut common.violations.lock().unwrap_or_else(PoisonError::into_inner));
+        outcomes.violations.append(&mut common.violations.lock());
         let begun = Instant::now();
         outcomes.operations = common.record.operations();
         outcomes.watches = watches.iter().filter(|watched| watched.end.is_some()).count() as u64;

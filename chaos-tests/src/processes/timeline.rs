@@ -1,11 +1,12 @@
 //! The timeline of injected faults: counted in memory, and written to a file for later inspection.
 
 use keystead::clock::{Instant, SystemClock, WallClock};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 #[derive(Debug)]
 struct Noted {
@@ -48,26 +49,22 @@ impl Timeline {
 
     /// Something happened.
     pub fn note(&self, what: impl std::fmt::Display) {
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         // Write both clocks: the history uses this one, and the peers' logs use wall time.
         let wall = SystemClock.unix_ms();
         let _ = writeln!(noted.file, "{:>10.3} s, {wall} ms: {what}", self.begun.elapsed().as_secs_f64());
     }
 
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A fault of some length begins.
     pub fn begins(&self, kind: &'static str, what: impl std::fmt::Display) {
         self.note(format_args!("{kind} begins: {what}"));
-        self.noted().begun.insert(kind, Instant::now());
+        self.noted.lock().begun.insert(kind, Instant::now());
     }
 
     /// Records whether a move is in progress. `None` (no response) keeps the last state, because finishing a move needs
     /// a write.
     pub fn moves(&self, moves: Option<bool>) {
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         noted.moves = moves.unwrap_or(noted.moves);
         if noted.moves {
             noted.moved = Some(Instant::now());
@@ -83,7 +80,7 @@ impl Timeline {
     /// traffic used the cut link.
     pub fn came_of(&self, kind: &'static str, struck: bool, what: impl std::fmt::Display) {
         self.note(format_args!("{kind}{}: {what}", if struck { "" } else { " spared" }));
-        let mut noted = self.noted();
+        let mut noted = self.noted.lock();
         let begun = noted.begun.remove(kind);
         let moved = noted.moves || begun.is_some_and(|begun| noted.moved >= Some(begun));
         let counts = if struck { &mut noted.faults } else { &mut noted.spared };
@@ -95,17 +92,17 @@ impl Timeline {
 
     /// Faults that struck so far, by kind.
     pub fn faults(&self) -> BTreeMap<&'static str, u64> {
-        self.noted().faults.clone()
+        self.noted.lock().faults.clone()
     }
 
     /// Faults that struck while data moved, by kind; 0 for those that never did.
     pub fn moving(&self) -> BTreeMap<&'static str, u64> {
-        self.noted().moving.clone()
+        self.noted.lock().moving.clone()
     }
 
     /// Faults that missed their target, by kind.
     pub fn spared(&self) -> BTreeMap<&'static str, u64> {
-        self.noted().spared.clone()
+        self.noted.lock().spared.clone()
     }
 }
 

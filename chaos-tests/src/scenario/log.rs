@@ -15,8 +15,9 @@ use keystead::clock::{sleep, spawn};
 use keystead::types::GroupId;
 use keystead_storage::log::{GroupLog, LogConfig, LogHealth, Recovery, SharedLog};
 use model::Model;
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const GROUPS: u32 = 3;
@@ -33,10 +34,6 @@ struct Shared {
 }
 
 type Truth = Arc<Mutex<Shared>>;
-
-fn lock(truth: &Truth) -> MutexGuard<'_, Shared> {
-    truth.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Runs the scenario.
 pub fn log(seed: u64) -> Vec<Violation> {
@@ -64,7 +61,7 @@ fn run(seed: u64, rotten: bool) -> Vec<Violation> {
     };
     let plan = Plan::draw(&mut Dice::new(seed, "nemesis"), &profile);
     let ended = simulation.run(plan);
-    let mut truth = lock(&truth);
+    let mut truth = truth.lock();
     let mut violations = std::mem::take(&mut truth.violations);
     violations.extend(ended.err().map(violation));
     let acknowledged: u64 = truth.groups.iter().map(Model::acknowledged).sum();
@@ -106,11 +103,11 @@ async fn run_node(life: Life, seed: u64, rotten: bool, truth: Truth) {
         // Power may fail while the log opens.
         Err(error) => return crate::event!(&life.name, "the log does not open: {error}"),
     };
-    lock(&truth).starts += 1;
+    truth.lock().starts += 1;
     check_recovery(&recovery, rotten, &truth);
     let mut failed = log.health();
     for group in 0..GROUPS {
-        let replica = lock(&truth).given_up[group as usize] + 1;
+        let replica = truth.lock().given_up[group as usize] + 1;
         let replica = match rotten && recovery.damaged.contains(&(GroupId(group), replica)) {
             true => match give_up(&log, group, replica, &truth).await {
                 Ok(next) => next,
@@ -120,7 +117,7 @@ async fn run_node(life: Life, seed: u64, rotten: bool, truth: Truth) {
         };
         let Ok(handle) = log.register(GroupId(group), replica).await else { return };
         if let Err(what) = adopt(&handle, &mut Dice::new(seed, "read"), group, &truth).await {
-            lock(&truth).violations.push(violation(format!("group {group}: {what}")));
+            truth.lock().violations.push(violation(format!("group {group}: {what}")));
         }
         let dice = Dice::new(seed, &format!("group {group} life {}", life.number));
         spawn(write(handle, group, dice, truth.clone()));
@@ -133,7 +130,7 @@ async fn run_node(life: Life, seed: u64, rotten: bool, truth: Truth) {
 async fn give_up(log: &SharedLog, group: u32, replica: u64, truth: &Truth) -> keystead::error::Result<u64> {
     {
         // The id is never reused, even if the tombstone does not become durable.
-        let mut truth = lock(truth);
+        let mut truth = truth.lock();
         truth.groups[group as usize] = Model::default();
         truth.given_up[group as usize] = replica;
     }
@@ -143,7 +140,7 @@ async fn give_up(log: &SharedLog, group: u32, replica: u64, truth: &Truth) -> ke
 fn check_recovery(recovery: &Recovery, rotten: bool, truth: &Truth) {
     let given_up = !recovery.damaged.is_empty() || !recovery.tombstoned.is_empty();
     if recovery.votes_lost || given_up && !rotten {
-        lock(truth).violations.push(violation(format!("no byte was damaged, but recovery says {recovery:?}")));
+        truth.lock().violations.push(violation(format!("no byte was damaged, but recovery says {recovery:?}")));
     }
 }
 
@@ -159,7 +156,7 @@ async fn adopt(handle: &GroupLog, dice: &mut Dice, group: u32, truth: &Truth) ->
         found.extend(read);
     }
     let purged = extent.purged.map(|(index, _)| index);
-    lock(truth).groups[group as usize].adopt(purged, found, handle.vote())
+    truth.lock().groups[group as usize].adopt(purged, found, handle.vote())
 }
 
 async fn write(handle: GroupLog, group: u32, mut dice: Dice, truth: Truth) {
@@ -179,7 +176,7 @@ async fn write(handle: GroupLog, group: u32, mut dice: Dice, truth: Truth) {
 
 async fn append(handle: &GroupLog, group: u32, dice: &mut Dice, truth: &Truth) -> bool {
     let entries: Vec<(u64, Bytes)> = {
-        let from = lock(truth).groups[group as usize].next();
+        let from = truth.lock().groups[group as usize].next();
         let mut entry = |index| {
             let mut bytes = vec![0; dice.between(0, 400) as usize];
             dice.fill(&mut bytes);
@@ -187,11 +184,11 @@ async fn append(handle: &GroupLog, group: u32, dice: &mut Dice, truth: &Truth) -
         };
         (from..from + 1 + u64::from(group)).map(&mut entry).collect()
     };
-    let attempt = lock(truth).groups[group as usize].appending(&entries);
+    let attempt = truth.lock().groups[group as usize].appending(&entries);
     let truth = truth.clone();
     let on_durable = move |result: std::io::Result<()>| {
         if result.is_ok() {
-            lock(&truth).groups[group as usize].appended(attempt);
+            truth.lock().groups[group as usize].appended(attempt);
         }
     };
     let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -209,16 +206,16 @@ async fn append(handle: &GroupLog, group: u32, dice: &mut Dice, truth: &Truth) -
 }
 
 async fn vote(handle: &GroupLog, group: u32, truth: &Truth) -> bool {
-    let number = lock(truth).groups[group as usize].voting();
+    let number = truth.lock().groups[group as usize].voting();
     let saved = handle.save_vote(Bytes::copy_from_slice(&number.to_be_bytes())).await.is_ok();
     if saved {
-        lock(truth).groups[group as usize].voted(number);
+        truth.lock().groups[group as usize].voted(number);
     }
     saved
 }
 
 async fn truncate(handle: &GroupLog, group: u32, dice: &mut Dice, truth: &Truth) -> bool {
-    let after = lock(truth).groups[group as usize].truncating(dice);
+    let after = truth.lock().groups[group as usize].truncating(dice);
     match after {
         Some(after) => handle.truncate_after(Some(after)).await.is_ok(),
         None => true,
@@ -226,7 +223,7 @@ async fn truncate(handle: &GroupLog, group: u32, dice: &mut Dice, truth: &Truth)
 }
 
 async fn purge(handle: &GroupLog, group: u32, dice: &mut Dice, truth: &Truth) -> bool {
-    let index = lock(truth).groups[group as usize].purging(dice);
+    let index = truth.lock().groups[group as usize].purging(dice);
     match index {
         Some(index) => handle.purge(index, Bytes::copy_from_slice(&index.to_be_bytes())).await.is_ok(),
         None => true,

@@ -14,12 +14,12 @@ use crate::compute::builtin::rolling_total;
 use crate::error::{Error, Result};
 use crate::types::{KeyCodec, Value, ValueCodec};
 use hdrhistogram::Histogram;
-use keystead_base::flow::lock;
 use keystead_util::SplitMix;
+use parking_lot::Mutex;
 use serde_json::json;
 use std::io::{IsTerminal, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The map that is written and read.
@@ -109,7 +109,7 @@ async fn operate(client: &Client, args: &BenchArgs, load: Load, progress: &Progr
         }
     };
     let us = start.elapsed().as_micros().clamp(1, u128::from(LONGEST_US)) as u64;
-    let mut outcome = lock(&progress.outcome);
+    let mut outcome = progress.outcome.lock();
     match result {
         Ok(()) => outcome.latencies.saturating_record(us),
         Err(error) => {
@@ -209,7 +209,7 @@ async fn measure(client: &Client, args: &BenchArgs, load: Load, out: &mut (dyn W
         shown.abort();
         drop(writeln!(std::io::stderr()));
     }
-    let mut all = lock(&progress.outcome);
+    let mut all = progress.outcome.lock();
     report(args, load, &all, seconds, out)?;
     match all.first_error.take() {
         Some(first) => {

@@ -1,8 +1,9 @@
 //! The fault state of each link, per direction.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -50,7 +51,7 @@ pub struct Links {
 
 impl Links {
     fn direction<T>(&self, from: Place, to: Place, look: impl FnOnce(&watch::Sender<State>) -> T) -> T {
-        let mut directions = self.directions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut directions = self.directions.lock();
         look(directions.entry((from, to)).or_default())
     }
 
@@ -76,7 +77,7 @@ impl Links {
 
     /// Heals all links.
     pub fn heal(&self) {
-        let directions = self.directions.lock().unwrap_or_else(PoisonError::into_inner);
+        let directions = self.directions.lock();
         for direction in directions.values() {
             direction.send_modify(|state| state.conditions = Conditions::CLEAR);
         }
@@ -84,7 +85,7 @@ impl Links {
 
     /// Ends all connections.
     pub(super) fn end(&self) {
-        self.directions.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.directions.lock().clear();
     }
 
     /// The current conditions in one direction.

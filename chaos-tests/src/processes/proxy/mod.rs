@@ -17,9 +17,10 @@ pub use links::{Conditions, Links, Place};
 
 use crate::dice::Dice;
 use keystead::clock::{self, JoinHandle};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -49,7 +50,7 @@ struct Shared {
 
 impl Shared {
     fn front<T>(&self, place: Place, look: impl FnOnce(&mut Front) -> T) -> Option<T> {
-        self.fronts.lock().unwrap_or_else(PoisonError::into_inner).get_mut(&place).map(look)
+        self.fronts.lock().get_mut(&place).map(look)
     }
 
     /// Where the peer listens at present.
@@ -67,7 +68,7 @@ impl Shared {
 
     /// The delay of one piece, and whether it gets lost.
     fn draw(&self, conditions: Conditions) -> (Duration, bool) {
-        let mut dice = self.dice.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut dice = self.dice.lock();
         let jitter = dice.below(conditions.jitter.as_micros() as u64 + 1);
         let (delay, lost) = (conditions.delay + Duration::from_micros(jitter), dice.per_mille(conditions.loss));
         if !delay.is_zero() || lost {
@@ -84,7 +85,7 @@ pub struct Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let mut fronts = self.shared.fronts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fronts = self.shared.fronts.lock();
         fronts.values().flat_map(|front| &front.tasks).for_each(JoinHandle::abort);
         fronts.clear();
         self.shared.links.end();
@@ -130,7 +131,7 @@ impl Proxy {
             clock::spawn(relay(self.shared.clone(), place, datagrams.clone())),
         ];
         let front = Front { datagrams, peer: None, tasks };
-        let before = self.shared.fronts.lock().unwrap_or_else(PoisonError::into_inner).insert(place, front);
+        let before = self.shared.fronts.lock().insert(place, front);
         before.iter().flat_map(|front| &front.tasks).for_each(JoinHandle::abort);
         Ok(address)
     }

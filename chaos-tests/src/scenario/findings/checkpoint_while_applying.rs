@@ -21,8 +21,9 @@ use keystead_partition::entry::{Batch, Change, Marker, PartitionEntry, RemovalCa
 use keystead_partition::{Memory, ReplicaMachine, ReplicaState, rows};
 use keystead_raft::{Committed, LogId, Machine, decode_entry_id};
 use keystead_storage::backend::{MemoryBackend, ReplicaKey, Rows, StateBackend};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 const KEY: ReplicaKey = ReplicaKey { group: GroupId(1), replica: 1 };
 /// More than a scan takes under one lock.
@@ -201,15 +202,15 @@ impl Drawn {
                 let _ = truth.apply_next(&state);
             }
         });
-        *self.between.lock().unwrap_or_else(PoisonError::into_inner) = Some(between);
+        *self.between.lock() = Some(between);
     }
 
     fn stop(&self) {
-        *self.between.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.between.lock() = None;
     }
 
     fn tick(&self) {
-        if let Some(between) = &mut *self.between.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(between) = &mut *self.between.lock() {
             between();
         }
     }

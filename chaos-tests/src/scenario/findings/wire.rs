@@ -11,8 +11,9 @@ use keystead::types::{GroupId, NodeId};
 use keystead_net::peer::Lane;
 use keystead_raft::network::{IncomingSnapshots, RaftTransport, kind};
 use keystead_raft::{Group, answer_questions};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
@@ -79,10 +80,6 @@ pub(super) struct Wire {
     dice: Mutex<Dice>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Wire {
     /// A network on which everything passes.
     pub(super) fn new(seed: u64) -> Arc<Self> {
@@ -101,25 +98,26 @@ impl Wire {
 
     /// A replica runs and may be called.
     pub(super) fn plug(&self, id: u64, end: End) {
-        lock(&self.state).ends.insert(id, end);
+        self.state.lock().ends.insert(id, end);
     }
 
     /// Removes a replica; calls to it get no response.
     pub(super) fn unplug(&self, id: u64) {
-        lock(&self.state).ends.remove(&id);
+        self.state.lock().ends.remove(&id);
     }
 
     /// Decides the fate of one half of the calls of these kinds.
     pub(super) fn set(&self, caller: u64, called: u64, kinds: &[u8], half: Half, fate: Fate) {
         let ways = kinds.iter().map(|kind| ((caller, called, *kind, half), fate));
-        lock(&self.state).fates.extend(ways);
+        self.state.lock().fates.extend(ways);
         crate::event!("wire", "{caller} to {called}: {half:?} of {kinds:?} is {fate:?}");
         self.changed.send_modify(|changes| *changes += 1);
     }
 
     /// Releases these messages, held ones first.
     pub(super) fn let_go(&self, caller: u64, called: u64, kinds: &[u8], half: Half) {
-        lock(&self.state)
+        self.state
+            .lock()
             .fates
             .retain(|way, _| (way.0, way.1, way.3) != (caller, called, half) || !kinds.contains(&way.2));
         crate::event!("wire", "{caller} to {called}: {half:?} of {kinds:?} passes");
@@ -146,17 +144,17 @@ impl Wire {
 
     /// How many of these have passed so far.
     pub(super) fn passed(&self, caller: u64, called: u64, kind: u8, half: Half) -> u64 {
-        lock(&self.state).passed.get(&(caller, called, kind, half)).copied().unwrap_or(0)
+        self.state.lock().passed.get(&(caller, called, kind, half)).copied().unwrap_or(0)
     }
 
     /// How many of these wait now.
     pub(super) fn waiting(&self, caller: u64, called: u64, kind: u8, half: Half) -> u64 {
-        lock(&self.state).waiting.get(&(caller, called, kind, half)).copied().unwrap_or(0)
+        self.state.lock().waiting.get(&(caller, called, kind, half)).copied().unwrap_or(0)
     }
 
     /// Whether a message is delivered or lost; `None` while it is held.
     fn fate(&self, way: Way) -> Option<bool> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let goes = match state.fates.get_mut(&way) {
             None => Some(true),
             Some(Fate::Few(left)) if *left > 0 => {
@@ -174,13 +172,13 @@ impl Wire {
 
     /// Waits until a message passes; false when it is lost.
     async fn pass(&self, way: Way) -> bool {
-        let latency = lock(&self.dice).between(1, 3);
+        let latency = self.dice.lock().between(1, 3);
         sleep(Duration::from_millis(latency)).await;
         let mut changed = self.changed.subscribe();
         if let Some(goes) = self.fate(way) {
             return goes;
         }
-        *lock(&self.state).waiting.entry(way).or_default() += 1;
+        *self.state.lock().waiting.entry(way).or_default() += 1;
         let goes = loop {
             // The sender lives as long as this network.
             let _ = changed.changed().await;
@@ -188,7 +186,7 @@ impl Wire {
                 break goes;
             }
         };
-        *lock(&self.state).waiting.entry(way).or_default() -= 1;
+        *self.state.lock().waiting.entry(way).or_default() -= 1;
         goes
     }
 
@@ -197,7 +195,7 @@ impl Wire {
         if !self.pass((caller, called, asked, Half::Question)).await {
             return;
         }
-        let Some(end) = lock(&self.state).ends.get(&called).cloned() else { return };
+        let Some(end) = self.state.lock().ends.get(&called).cloned() else { return };
         let answer = match asked {
             kind::CONFIRM => {
                 let group = end.group.clone();

@@ -4,10 +4,10 @@
 //! refused: the oldest connection of the host that has the most is closed instead.
 
 use keystead_base::clock::Instant;
-use keystead_base::flow::lock;
 use keystead_security::access::source_host;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -66,7 +66,7 @@ impl Lobby {
     /// Seats a new connection from `ip:port`.
     pub fn enter(&self, from: &str) -> Seat {
         let (host, closed) = (host_of(from), CancellationToken::new());
-        let mut waiting = lock(&self.0);
+        let mut waiting = self.0.lock();
         while waiting.count >= MAX_STRANGERS && waiting.evict(GRACE) {}
         (waiting.next, waiting.count) = (waiting.next + 1, waiting.count + 1);
         let id = waiting.next;
@@ -76,11 +76,11 @@ impl Lobby {
 
     /// Closes one connection because the listener is full. Returns whether there was one.
     pub fn make_room(&self) -> bool {
-        lock(&self.0).evict(Duration::ZERO)
+        self.0.lock().evict(Duration::ZERO)
     }
 
     pub fn is_full(&self) -> bool {
-        lock(&self.0).count >= MAX_STRANGERS
+        self.0.lock().count >= MAX_STRANGERS
     }
 }
 
@@ -103,7 +103,7 @@ impl Seat {
     pub fn logged_in(&self) {
         if !self.calls.is_closed() {
             self.calls.close();
-            lock(&self.lobby.0).remove(&self.host, self.id);
+            self.lobby.0.lock().remove(&self.host, self.id);
         }
     }
 

@@ -1,11 +1,12 @@
 //! An in-memory network for tests, with fault injection.
 
 use super::{BoxIo, Listener, Network};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
@@ -41,7 +42,7 @@ impl Network for MemoryNetwork {
         }
         let (ours, theirs) = tokio::io::duplex(1 << 20);
         let wrap = |io| Box::new(FaultyIo { io, shared: self.0.clone(), lost: false });
-        let listeners = self.0.listeners.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let listeners = self.0.listeners.lock();
         let listener = listeners.get(address).ok_or(io::ErrorKind::ConnectionRefused)?;
         listener.send(wrap(theirs)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
         Ok(wrap(ours))
@@ -49,7 +50,7 @@ impl Network for MemoryNetwork {
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         let (sender, queue) = mpsc::unbounded_channel();
-        let mut listeners = self.0.listeners.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut listeners = self.0.listeners.lock();
         let address = match address.strip_suffix(":0") {
             Some(host) => format!("{host}:{}", listeners.len() + 1),
             None => address.to_owned(),

@@ -5,9 +5,10 @@
 //! therefore has a timeout: an unavailable group slows the others down but cannot stop them.
 
 use keystead_base::clock::{self, Instant};
-use keystead_base::flow::{CommitTimes, FlowControl, ProposalWindow, lock};
+use keystead_base::flow::{CommitTimes, FlowControl, ProposalWindow};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -119,7 +120,7 @@ impl Pacer {
     fn on_commit(&self, time: Duration) {
         let latency = self.flow.monitor.record_commit(time);
         let is_full = self.free.available_permits() == 0;
-        let mut permits = lock(&self.permits);
+        let mut permits = self.permits.lock();
         permits.window.on_commit(&latency, is_full, self.led.load(Relaxed));
         if permits.window.size() as usize > permits.issued {
             permits.issued += 1;
@@ -129,7 +130,7 @@ impl Pacer {
 
     /// Retires a returned permit if the window has shrunk.
     fn retire_one(&self) -> bool {
-        let mut permits = lock(&self.permits);
+        let mut permits = self.permits.lock();
         let is_surplus = (permits.window.size().ceil() as usize) < permits.issued;
         permits.issued -= usize::from(is_surplus);
         is_surplus
@@ -203,7 +204,7 @@ mod tests {
             clock::sleep(latency(taken.len())).await;
             taken.into_iter().for_each(Permit::done);
         }
-        lock(&pacer.permits).issued
+        pacer.permits.lock().issued
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,8 +13,9 @@ use keystead_base::flow::Backoff;
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_net::peer::RoundTrips;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// After granting a vote, a replica waits this long and two round trips for that election before it campaigns.
@@ -118,18 +119,14 @@ impl Campaign {
         Arc::new(Campaign { known: Mutex::default(), stats, started: Some(Instant::now()) })
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn set_reason(&self, reason: Reason) {
-        self.known().reason = Some(reason);
+        self.known.lock().reason = Some(reason);
     }
 
     /// Returns whether a leadership transfer may start now, and if so records it. A second successor named during the
     /// first one's election would compete with it, and the group would be unavailable until one of them won.
     pub(super) fn try_start_transfer(&self, term: u64, to: ReplicaId) -> bool {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let (last, at) = (known.handed_over.filter(|last| last.term == term), Instant::now());
         let in_progress = last.is_some_and(|last| last.at.elapsed() < ELECTION);
         if !in_progress {
@@ -142,12 +139,12 @@ impl Campaign {
     /// Records a transfer in place of one that has failed.
     pub(super) fn replace_successor(&self, term: u64, to: ReplicaId) {
         let at = Instant::now();
-        self.known().handed_over = Some(Transfer { term, to, at, since: at });
+        self.known.lock().handed_over = Some(Transfer { term, to, at, since: at });
     }
 
     /// The successor that was named in this term, and how long ago.
     pub(super) fn successor(&self, term: u64) -> Option<(ReplicaId, Duration)> {
-        self.known().handed_over.filter(|last| last.term == term).map(|last| (last.to, last.since.elapsed()))
+        self.known.lock().handed_over.filter(|last| last.term == term).map(|last| (last.to, last.since.elapsed()))
     }
 
     /// Records a leader change.
@@ -155,7 +152,7 @@ impl Campaign {
         if before == now {
             return;
         }
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let Some((_, node)) = now.leader else {
             known.contact.voted = Some(Instant::now());
             // The first term often begins before the other replicas exist, so it is no sign of slow elections.
@@ -255,7 +252,7 @@ impl Group {
     fn hear(&self, from: NodeId) {
         // A deposed leader may still send messages.
         if self.leadership_now().leader.is_some_and(|(_, leader)| leader == from) {
-            let (now, mut known) = (Instant::now(), self.campaign.known());
+            let (now, mut known) = (Instant::now(), self.campaign.known.lock());
             if let Some(before) = known.contact.heard.filter(|_| !self.is_parked()) {
                 known.gaps.record(now.saturating_duration_since(before), now);
             }
@@ -265,7 +262,7 @@ impl Group {
 
     /// How long the leader may be silent before that is suspicious: a lease, or twice the longest recent silence.
     pub fn patience(&self) -> Duration {
-        self.lease.max(self.campaign.known().gaps.worst(Instant::now()) * 2)
+        self.lease.max(self.campaign.known.lock().gaps.worst(Instant::now()) * 2)
     }
 
     /// The longest usual round trip to another voter.
@@ -278,13 +275,13 @@ impl Group {
 
     /// Tells the replica whether its leader's node appears to have failed.
     pub fn set_leader_suspected(&self, is_suspected: bool) {
-        self.campaign.known().is_leader_suspected = is_suspected;
+        self.campaign.known.lock().is_leader_suspected = is_suspected;
     }
 
     /// A short promise can end between two heartbeats. One replica that is cut off must not depose the leader then.
     pub(super) fn trusts_leader(&self) -> bool {
         let follows = self.leadership_now().leader.is_some_and(|(leader, _)| leader != self.replica());
-        let (trust, known) = (self.lease + self.round_trip() * 2, self.campaign.known());
+        let (trust, known) = (self.lease + self.round_trip() * 2, self.campaign.known.lock());
         follows && !known.is_leader_suspected && known.contact.spoke.is_some_and(|at| at.elapsed() < trust)
     }
 
@@ -300,7 +297,7 @@ impl Group {
             return false;
         }
         let (patience, round_trip, is_alone) = (self.patience(), self.round_trip(), self.is_only_voter());
-        let mut known = self.campaign.known();
+        let mut known = self.campaign.known.lock();
         let (last, count) = known.timed_out.map_or((None, 0), |(at, count)| (Some(at), count));
         let LeaderContact { heard, voted, .. } = known.contact;
         let heard = heard.filter(|_| leadership.leader.is_some()).map(|at| at + patience);
@@ -322,12 +319,12 @@ impl Group {
 
     /// Restarts the leader-silence timer, after a period in which no message was expected.
     pub fn listen_anew(&self) {
-        self.campaign.known().contact.heard = Some(Instant::now());
+        self.campaign.known.lock().contact.heard = Some(Instant::now());
     }
 
     /// The times of the last leader contact and the last granted vote.
     pub fn standing(&self) -> LeaderContact {
-        self.campaign.known().contact
+        self.campaign.known.lock().contact
     }
 
     /// When the replica may take part in an election again, if it has ever been bound.
@@ -373,13 +370,13 @@ mod tests {
     #[test]
     fn a_new_leader_is_not_suspected() {
         let campaign = Campaign::new(Arc::default());
-        campaign.known().is_leader_suspected = true;
+        campaign.known.lock().is_leader_suspected = true;
         campaign.led(
             GroupId(1),
             Leadership::default(),
             Leadership { term: 2, leader: Some((1, NodeId(1))), is_me: true },
         );
-        assert!(!campaign.known().is_leader_suspected);
+        assert!(!campaign.known.lock().is_leader_suspected);
     }
 
     #[test]
@@ -388,7 +385,7 @@ mod tests {
         let leaderless = |term| Leadership { term, ..Leadership::default() };
         let counts = [1, 2, 3].map(|term| {
             campaign.led(GroupId(1), leaderless(term - 1), leaderless(term));
-            campaign.known().leaderless_terms
+            campaign.known.lock().leaderless_terms
         });
         assert_eq!(counts, [0, 1, 2]);
     }

@@ -38,8 +38,9 @@ use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_net::peer::Lane;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -118,10 +119,6 @@ struct Progress {
     done: Option<oneshot::Sender<bool>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn majority(configs: &[BTreeSet<ReplicaId>], agreed: &BTreeSet<ReplicaId>) -> bool {
     !configs.is_empty() && configs.iter().all(|voters| voters.intersection(agreed).count() * 2 > voters.len())
 }
@@ -129,11 +126,11 @@ fn majority(configs: &[BTreeSet<ReplicaId>], agreed: &BTreeSet<ReplicaId>) -> bo
 impl PendingConfirmation {
     /// Whether the confirmation is decided or its caller is gone.
     fn is_over(&self) -> bool {
-        lock(&self.progress).done.as_ref().is_none_or(oneshot::Sender::is_closed)
+        self.progress.lock().done.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
 
     fn answer(&self, replica: ReplicaId, yes: bool) {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         progress.open = progress.open.saturating_sub(1);
         if yes {
             progress.agreed.insert(replica);
@@ -233,7 +230,7 @@ impl Confirmer {
             // The sole voter has since saved another vote, and there is no other voter to query.
             return Err(Error::new(Code::NoLeader, "no quorum confirmed the leadership"));
         }
-        lock(&self.pairs).sort_by_expected_latency(&mut others);
+        self.pairs.lock().sort_by_expected_latency(&mut others);
         let mut enough = agreed.clone();
         let needed = others.iter().take_while(|(replica, _)| !majority(&configs, &enough) && enough.insert(*replica));
         let (first, rest) = others.split_at(needed.count());
@@ -294,7 +291,7 @@ impl Confirmer {
 
     fn ask(&self, node: NodeId, question: VoteQuery, asked: Arc<PendingConfirmation>) {
         let begin = {
-            let mut pairs = lock(&self.pairs);
+            let mut pairs = self.pairs.lock();
             let pair = pairs.pairs.entry(node).or_default();
             if pair.waiting.len() >= MAX_QUESTIONS {
                 // The node is slow: drop queries that other voters have decided. At most one per group remains.
@@ -315,7 +312,7 @@ async fn work(transport: Arc<dyn RaftTransport>, pairs: Arc<Mutex<Pairs>>, node:
         // Yield so that concurrent reads of different groups share a frame.
         tokio::task::yield_now().await;
         let round = {
-            let mut pairs = lock(&pairs);
+            let mut pairs = pairs.lock();
             let Some(pair) = pairs.pairs.get_mut(&node) else { return };
             pair.forget_decided();
             let rest = pair.waiting.split_off(MAX_QUESTIONS.min(pair.waiting.len()));
@@ -330,8 +327,8 @@ async fn work(transport: Arc<dyn RaftTransport>, pairs: Arc<Mutex<Pairs>>, node:
         let answer = transport.call(node, Lane::Control, GroupId::META, kind::CONFIRM, payload, RESPONSE_TIMEOUT).await;
         let answers = answer.and_then(|bytes| decode_answers(&bytes, round.len()));
         match &answers {
-            Ok(_) => lock(&pairs).silent.remove(&node),
-            Err(_) => lock(&pairs).silent.insert(node),
+            Ok(_) => pairs.lock().silent.remove(&node),
+            Err(_) => pairs.lock().silent.insert(node),
         };
         let answers = answers.unwrap_or_else(|_| vec![false; round.len()]);
         for ((question, asked), yes) in round.into_iter().zip(answers) {

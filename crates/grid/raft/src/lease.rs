@@ -25,7 +25,7 @@ use keystead_base::clock::{Awake, Instant};
 use keystead_base::planted::{Bug, planted};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The longest read lease that may rest on a promise.
@@ -52,7 +52,7 @@ struct Known {
 
 impl Lease {
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records that a leadership transfer is about to start in this term.

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use keystead_base::error::{Code, Error, Result};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// A committed entry to apply.
 #[derive(Debug)]
@@ -111,11 +112,11 @@ pub(super) struct ApplyGate {
 impl ApplyGate {
     /// Waits for the entry that is being applied, if any.
     pub(super) fn close(&self) {
-        *self.is_closed.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.is_closed.lock() = true;
     }
 
     fn if_open<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
-        let is_closed = self.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_closed = self.is_closed.lock();
         (!*is_closed).then(work)
     }
 }

@@ -11,8 +11,8 @@ use super::group::Group;
 use super::network::kind;
 use keystead_base::clock::{self, Instant};
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -48,7 +48,7 @@ impl Group {
 
     /// Parks the replica unless its operation counter has changed from `acts`. Returns whether it is now parked.
     pub fn park(&self, acts: u64) -> bool {
-        *self.since() = Some(Instant::now());
+        *self.rest.since.lock() = Some(Instant::now());
         self.rest.parked.store(true, SeqCst);
         // An operation increments the counter before it checks the parked flag, so one side always sees the other.
         if self.acts() != acts {
@@ -56,7 +56,7 @@ impl Group {
             return false;
         }
         // Under the same lock as in `wake`, so the last caller wins and the ticks agree with the flag.
-        let since = self.since();
+        let since = self.rest.since.lock();
         if since.is_some() {
             self.rest.is_timer_stopped.send_replace(true);
         }
@@ -68,7 +68,7 @@ impl Group {
         if !self.is_parked() {
             return false;
         }
-        let mut since = self.since();
+        let mut since = self.rest.since.lock();
         if since.take().is_none() {
             return false;
         }
@@ -86,7 +86,7 @@ impl Group {
         if self.rest.still.load(SeqCst) == still {
             return;
         }
-        let since = self.since();
+        let since = self.rest.since.lock();
         if since.is_none() {
             self.rest.still.store(still, SeqCst);
             self.rest.is_timer_stopped.send_replace(still);
@@ -99,8 +99,8 @@ impl Group {
         if !self.is_parked() {
             return;
         }
-        let late =
-            kind == kind::HEARTBEAT && self.since().is_some_and(|since| since.elapsed() < STALE_HEARTBEAT_WINDOW);
+        let late = kind == kind::HEARTBEAT
+            && self.rest.since.lock().is_some_and(|since| since.elapsed() < STALE_HEARTBEAT_WINDOW);
         if !late {
             self.wake();
         }
@@ -129,9 +129,5 @@ impl Group {
     pub fn rouse(&self) {
         self.rest.acts.fetch_add(1, SeqCst);
         self.wake();
-    }
-
-    fn since(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
-        self.rest.since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

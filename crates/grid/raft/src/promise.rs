@@ -16,10 +16,9 @@
 use super::group::Group;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::flow::lock;
 use keystead_base::planted::{Bug, planted};
 use openraft::raft::TransferLeaderRequest;
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// What binds one replica.
@@ -47,7 +46,7 @@ pub(super) struct AdmittedVote<'a>(&'a Promise, u64);
 
 impl Drop for AdmittedVote<'_> {
     fn drop(&mut self) {
-        let mut known = lock(&self.0.0);
+        let mut known = self.0.0.lock();
         if let Some(at) = known.votes.iter().position(|term| *term == self.1) {
             known.votes.swap_remove(at);
         }
@@ -60,7 +59,7 @@ impl Promise {
     /// # Errors
     /// `NotReady` while a vote for a later term may be granted.
     pub(super) fn give(&self, term: u64, lasts: Duration) -> Result<()> {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         if known.votes.iter().any(|later| *later > term) {
             return Err(Error::new(Code::NotReady, "the replica is deciding on a candidate of a later term"));
         }
@@ -69,7 +68,7 @@ impl Promise {
     }
 
     pub(super) fn until(&self) -> Option<Instant> {
-        lock(&self.0).until
+        self.0.lock().until
     }
 
     /// Admits a request for a vote or pre-vote in `term`.
@@ -89,7 +88,7 @@ impl Promise {
     }
 
     fn admit(&self, term: u64, unchecked_by: Bug) -> Result<AdmittedVote<'_>> {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         if !planted(unchecked_by) {
             known.check_free()?;
         }
@@ -102,7 +101,7 @@ impl Promise {
     /// # Errors
     /// `NotReady` while a promise lasts.
     pub(super) fn check_may_campaign(&self) -> Result<()> {
-        if planted(Bug::CampaignEarly) { Ok(()) } else { lock(&self.0).check_free() }
+        if planted(Bug::CampaignEarly) { Ok(()) } else { self.0.lock().check_free() }
     }
 }
 

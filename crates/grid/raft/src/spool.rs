@@ -6,10 +6,11 @@ use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_storage::disk::{Disk, DiskFile, OpenMode};
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Directory for snapshot chunks that do not fit in RAM.
 #[derive(Clone)]
@@ -94,7 +95,7 @@ impl Spool {
     /// Writes a chunk, creating the file under `name` if necessary. Blocks.
     pub(super) fn write(&self, dir: &SpoolDir, name: &str, piece: &[u8], crc: u32) -> Result<Stored> {
         let file = {
-            let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut file = self.0.lock();
             match &*file {
                 Some(file) => file.clone(),
                 None => file.insert(dir.create(name)?).clone(),

@@ -9,8 +9,9 @@ use super::group::Group;
 use futures::FutureExt;
 use keystead_base::clock::{self, Instant};
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Tick interval; doubled when idle.
@@ -34,7 +35,7 @@ impl HeartbeatSchedule {
     /// Returns whether heartbeats are due, and if so records them as sent. `reached` returns the send time of the last
     /// message that all other replicas acknowledged, since appends count as heartbeats.
     fn are_due(&self, every: Duration, now: Instant, reached: impl FnOnce() -> Option<Instant>) -> bool {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         // Round by half a tick; otherwise every heartbeat would be a whole tick late.
         let is_recent = |at: &Instant| now.saturating_duration_since(*at) + (TICK_INTERVAL / 2).min(every / 8) < every;
         let recent = last.filter(is_recent).or_else(|| reached().filter(is_recent));

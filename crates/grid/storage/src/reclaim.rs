@@ -9,14 +9,15 @@
 //! This module tracks files as they are opened and unlinked. A file is truncated only when it is unlinked and this
 //! process has no open handle to it; no other process opens a peer's files.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// Bytes freed per step, plus those written since the previous step. Files up to this size are freed immediately.
@@ -62,10 +63,6 @@ struct Users {
 
 static USERS: Mutex<BTreeMap<Inode, Users>> = Mutex::new(BTreeMap::new());
 
-fn users() -> MutexGuard<'static, BTreeMap<Inode, Users>> {
-    USERS.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// An open file that is not truncated before this handle is dropped.
 pub(super) struct Held {
     pub(super) file: File,
@@ -78,7 +75,7 @@ impl Held {
     /// # Errors
     /// Any I/O error.
     pub(super) fn open(options: &OpenOptions, path: &Path) -> io::Result<Self> {
-        let mut users = users();
+        let mut users = USERS.lock();
         let file = options.open(path)?;
         let inode = inode(&file.metadata()?);
         users.entry(inode).or_default().open += 1;
@@ -88,7 +85,7 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let mut users = users();
+        let mut users = USERS.lock();
         let Some(of_this) = users.get_mut(&self.inode) else { return };
         of_this.open -= 1;
         if of_this.open == 0 {
@@ -111,7 +108,7 @@ pub(super) fn unlink_and_reclaim(path: &Path, unlink: impl FnOnce() -> io::Resul
     let Some((inode, file)) = large else { return Ok(()) };
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let file = Unlinked { file, dir: dir.to_owned() };
-    match users().get_mut(&inode) {
+    match USERS.lock().get_mut(&inode) {
         Some(of_this) => of_this.unlinked = Some(file),
         None => shrink_later(file),
     }

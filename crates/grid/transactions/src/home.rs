@@ -8,8 +8,9 @@ use crate::messages::{ClaimId, Message, Writes};
 use keystead_base::clock;
 use keystead_base::error::Result;
 use keystead_base::types::{HybridTime, ReplyBody, RunId, Slot};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// The coordinator's side of one run.
 pub struct Home {
@@ -60,12 +61,8 @@ impl Home {
         Arc::new(Home { run, state: Mutex::default() })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn claim(self: &Arc<Self>, home: Slot, slot: Slot) -> Claim {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.claims += 1;
         let number = state.claims;
         state.running.insert(number);
@@ -74,37 +71,37 @@ impl Home {
 
     /// Whether an attempt of this run still has the claim.
     pub fn is_running(&self, claim: ClaimId) -> bool {
-        claim.run == self.run && self.state().running.contains(&claim.number)
+        claim.run == self.run && self.state.lock().running.contains(&claim.number)
     }
 
     /// Notes that these claims have their place in the order.
     pub fn seal(&self, claims: Vec<ClaimId>) {
-        let State { running, sealed, .. } = &mut *self.state();
+        let State { running, sealed, .. } = &mut *self.state.lock();
         sealed.extend(claims.into_iter().filter(|claim| claim.run == self.run && running.contains(&claim.number)));
     }
 
     /// The running claims that have their place in the order.
     pub fn sealed(&self) -> Vec<ClaimId> {
-        self.state().sealed.iter().copied().collect()
+        self.state.lock().sealed.iter().copied().collect()
     }
 
     pub(crate) fn put_decided(&self, attempt: u64, decided: Decided) {
-        self.state().decided.insert(attempt, decided);
+        self.state.lock().decided.insert(attempt, decided);
     }
 
     /// Takes an attempt's result.
     pub fn take_decided(&self, attempt: u64) -> Option<Decided> {
-        self.state().decided.remove(&attempt)
+        self.state.lock().decided.remove(&attempt)
     }
 
     pub(crate) fn put_suspended(&self, id: u128, suspended: Suspended) {
         // Dropping a claim locks the state.
-        let earlier = self.state().suspended.insert(id, suspended);
+        let earlier = self.state.lock().suspended.insert(id, suspended);
         drop(earlier);
     }
 
     pub(crate) fn take_suspended(&self, id: u128) -> Option<Suspended> {
-        self.state().suspended.remove(&id)
+        self.state.lock().suspended.remove(&id)
     }
 
     /// Releases the locks that wait for this commit, if there are any.
@@ -116,12 +113,12 @@ impl Home {
 
     /// Notes that a decision is no longer needed.
     pub fn note_delivered(&self, claim: ClaimId) {
-        self.state().delivered.push(claim);
+        self.state.lock().delivered.push(claim);
     }
 
     /// Takes the decisions that are no longer needed.
     pub fn take_delivered(&self) -> Vec<ClaimId> {
-        std::mem::take(&mut self.state().delivered)
+        std::mem::take(&mut self.state.lock().delivered)
     }
 }
 
@@ -136,7 +133,7 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if let Some(home) = self.home.upgrade() {
-            let mut state = home.state();
+            let mut state = home.state.lock();
             state.running.remove(&self.id.number);
             state.sealed.remove(&self.id);
         }

@@ -18,9 +18,10 @@ use keystead_base::config::Limits;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::check_wait;
 use keystead_base::types::{Reply, Request};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -75,7 +76,7 @@ impl<T> Stream for Replies<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.0.lock() {
             ReplyBuffer::Open(receiver) => receiver.poll_recv(context),
             ReplyBuffer::Aborted(status) => Poll::Ready(status.take().map(Err)),
         }
@@ -85,7 +86,7 @@ impl<T> Stream for Replies<T> {
 /// Closes the channel, so that the serving task notices that the client has disconnected.
 impl<T> Drop for Replies<T> {
     fn drop(&mut self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = ReplyBuffer::Aborted(None);
+        *self.0.lock() = ReplyBuffer::Aborted(None);
     }
 }
 
@@ -115,7 +116,7 @@ async fn keep<L: Lane>(
         let what = format!("the client has not read a reply for {slow_ms} ms; its stream is closed");
         tracing::warn!("{what}");
         let error = Error::new(Code::Overloaded, what).remedy("open a new stream and keep reading its replies");
-        *waiting.lock().unwrap_or_else(PoisonError::into_inner) = ReplyBuffer::Aborted(Some(wire::status(&error)));
+        *waiting.lock() = ReplyBuffer::Aborted(Some(wire::status(&error)));
     }
 }
 

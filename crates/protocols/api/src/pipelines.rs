@@ -13,9 +13,10 @@ use keystead_node::access::{Resource, Role};
 use keystead_runtime::{
     BackupAction, OutputPage, PipelineInfo, PipelineService, Push, Restore, SavepointWork, StateKey, StatePage,
 };
+use parking_lot::Mutex;
 use prost::Message;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Response, Status};
@@ -131,7 +132,7 @@ impl PipelineEdge {
     /// Audits work that a client polls for by repeating its request: its start, and its failure.
     fn audit_polled(&self, who: &Requester, id: &str, resource: &str, outcome: Result<()>) {
         let key = xxhash_rust::xxh3::xxh3_128(format!("{id} {resource} {}", outcome.is_ok()).as_bytes());
-        let mut audited = self.audited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut audited = self.audited.lock();
         if !audited.contains(&key) {
             audited.truncate(AUDITED_REQUESTS - 1);
             audited.push_front(key);

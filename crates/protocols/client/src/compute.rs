@@ -276,7 +276,7 @@ impl Client {
     }
 
     fn known_peers(&self) -> usize {
-        self.shared.routing_view.read().map_or(0, |routing_view| routing_view.peers.len())
+        self.shared.routing_view.read().peers.len()
     }
 
     /// The peer for attempt number `turn`, in round-robin order.

@@ -14,8 +14,9 @@ use keystead_base::clock::{self, Instant, JoinHandle};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{HybridTime, Op, Reply, Request};
 use keystead_wire::report::PlacementTable;
+use parking_lot::RwLock;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -257,9 +258,7 @@ impl Driver {
     }
 
     fn show(&mut self) {
-        if let Ok(mut routing_view) = self.routing_view.write() {
-            *routing_view = RoutingView { boundaries: self.core.boundaries(), peers: self.core.peers() };
-        }
+        *self.routing_view.write() = RoutingView { boundaries: self.core.boundaries(), peers: self.core.peers() };
     }
 
     fn execute(&mut self, now: Instant) {

@@ -73,10 +73,11 @@ use keystead_net::{Network, TcpNetwork};
 use keystead_wire::LocalPeer;
 use keystead_wire::Stamper;
 use local::Local;
+use parking_lot::RwLock;
 use peers::{Peers, share};
 use retry::{Failure, Order, Policy, Timeout, Turn};
 use security::{Dialer, is_refusal};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 

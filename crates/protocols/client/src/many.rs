@@ -52,7 +52,7 @@ fn slots_of_keys<'a>(keys: impl Iterator<Item = &'a Bytes>) -> Vec<Slot> {
 impl Client {
     /// The partitions' first slots, ascending, as far as known.
     pub(super) fn boundaries(&self) -> Vec<u16> {
-        self.shared.routing_view.read().map(|routing_view| routing_view.boundaries.clone()).unwrap_or_default()
+        self.shared.routing_view.read().boundaries.clone()
     }
 
     /// Reads entries, each linearizably, with one request per partition. Results are in the order of `keys`.

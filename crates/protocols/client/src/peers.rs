@@ -12,8 +12,9 @@ use keystead_base::flow::Backoff;
 use keystead_base::types::{GridId, HybridTime};
 use keystead_wire::report::PlacementTable;
 use keystead_wire::{GRID_METADATA, LocalPeer};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -108,7 +109,7 @@ impl Peers {
 
     /// The endpoints, followed by the other peers that lead a partition.
     pub(super) fn known(&self) -> Vec<Peer> {
-        self.routing_view.read().map(|routing_view| routing_view.peers.clone()).unwrap_or_default()
+        self.routing_view.read().peers.clone()
     }
 
     /// The pauses between the attempts of one call.
@@ -131,17 +132,13 @@ impl Peers {
         }
     }
 
-    fn channels(&self) -> std::sync::MutexGuard<'_, BTreeMap<Peer, Channel>> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The connection to a peer.
     pub(super) async fn channel(&self, peer: &Peer) -> Result<Channel> {
-        if let Some(channel) = self.channels().get(peer) {
+        if let Some(channel) = self.channels.lock().get(peer) {
             return Ok(channel.clone());
         }
         let channel = self.dialer.channel(peer, self.metadata.authorization.is_some()).await?;
-        Ok(self.channels().entry(peer.clone()).or_insert(channel).clone())
+        Ok(self.channels.lock().entry(peer.clone()).or_insert(channel).clone())
     }
 
     async fn line(&self, peer: &Peer) -> Result<GridChannel> {
@@ -155,7 +152,7 @@ impl Peers {
 
     /// Drops the cached connection to a peer; the next request reconnects.
     pub(super) fn forget(&self, peer: &Peer) {
-        self.channels().remove(peer);
+        self.channels.lock().remove(peer);
     }
 
     pub(super) fn forget_if_unreachable(&self, peer: &Peer, error: &Error) {

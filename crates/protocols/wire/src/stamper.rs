@@ -7,7 +7,7 @@ use keystead_base::flow::is_shed;
 use keystead_base::types::{
     AckLevel, HybridTime, MAX_ABANDONED_RANGES, Numbers, Reply, SessionId, SessionStamp, SlotSet,
 };
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 /// Assigns session stamps to writes.
 pub struct Stamper {
@@ -28,10 +28,6 @@ impl Stamper {
         Stamper { session: SessionId(random.next_u64()), numbers: Mutex::default() }
     }
 
-    fn numbers(&self) -> MutexGuard<'_, Numbers> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stamps the next write, which touches the given slots. The stamp names no predecessor, because each client orders
     /// its own writes by awaiting their responses. Concurrent writes may take effect in any order; a write abandoned
     /// before this one can take effect only before it.
@@ -39,7 +35,7 @@ impl Stamper {
     /// # Errors
     /// `SessionFull` if more writes were abandoned, while older ones are still in flight, than a stamp can list.
     pub fn stamp(&self, now: HybridTime, reach: SlotSet) -> Result<Stamped<'_>> {
-        let mut numbers = self.numbers();
+        let mut numbers = self.numbers.lock();
         let number = numbers.begin();
         let given_up = if numbers.any_given_up() { numbers.given_up_before(number, &reach, 0) } else { Vec::new() };
         if given_up.len() > MAX_ABANDONED_RANGES || numbers.is_full() {
@@ -64,7 +60,7 @@ impl Stamped<'_> {
     /// Records the partition's response to the write.
     pub fn answered(mut self, answer: &Result<Reply>) {
         let Some(reach) = self.reach.take() else { return };
-        let mut numbers = self.stamper.numbers();
+        let mut numbers = self.stamper.numbers.lock();
         match answer {
             // A write that is only accepted may still be lost, and an earlier duplicate of it may arrive late.
             Ok(reply) if reply.served.ack == AckLevel::MajorityFsync => numbers.answered(self.stamp.number),
@@ -77,7 +73,7 @@ impl Stamped<'_> {
     /// Records that all partitions that received the write have responded, some with the given errors.
     pub fn answered_by_all<'a>(mut self, mut errors: impl Iterator<Item = &'a Error>) {
         if errors.all(is_definite_outcome) && self.reach.take().is_some() {
-            self.stamper.numbers().answered(self.stamp.number);
+            self.stamper.numbers.lock().answered(self.stamp.number);
         }
     }
 }
@@ -94,7 +90,7 @@ fn is_definite_outcome(error: &Error) -> bool {
 impl Drop for Stamped<'_> {
     fn drop(&mut self) {
         if let Some(reach) = self.reach.take() {
-            self.stamper.numbers().give_up(self.stamp.number, reach);
+            self.stamper.numbers.lock().give_up(self.stamp.number, reach);
         }
     }
 }

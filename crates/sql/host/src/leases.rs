@@ -8,8 +8,9 @@ use keystead_base::types::NodeId;
 use keystead_node::Node;
 use keystead_runtime::PipelineService;
 use keystead_sql::session::job;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -27,22 +28,18 @@ pub(super) struct Held(Arc<Leases>, String);
 
 impl Drop for Held {
     fn drop(&mut self) {
-        self.0.held().remove(&self.1);
+        self.0.held.lock().remove(&self.1);
         self.0.released.notify_one();
     }
 }
 
 impl Leases {
-    fn held(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn holds(&self, name: &str) -> bool {
-        self.held().contains(name)
+        self.held.lock().contains(name)
     }
 
     pub(super) fn hold(self: &Arc<Self>, name: &str) -> Held {
-        self.held().insert(name.to_owned());
+        self.held.lock().insert(name.to_owned());
         Held(self.clone(), name.to_owned())
     }
 

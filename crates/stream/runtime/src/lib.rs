@@ -55,10 +55,3 @@ pub use savepoint::{Checkpoints, Restore, SavepointInfo, SavepointProgress};
 pub use service::PipelineService;
 pub use service::Push;
 pub use service::StateKey;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// User code never runs under these locks, so a poisoned one holds nothing half done.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -13,7 +13,7 @@ use super::pool::Pool;
 use super::savepoint::{self, Gates, Operations, SavepointSettings};
 use super::shard::ShardPort;
 use super::stored::ProgressRow;
-use super::{cleanup, lock, split};
+use super::{cleanup, split};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant, Random, Threads, WallClock};
@@ -23,9 +23,10 @@ use keystead_meta::pipelines::{self, Capabilities, PipelineRow, PipelineState};
 use keystead_meta::{self as meta, MemberRow, MetaView, Versioned};
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::{Dataflow, Factory, contain};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
@@ -91,12 +92,12 @@ impl Env {
 
     /// Waits until the previous writer of some rows has ended.
     pub async fn exclusive(&self, writer: Writer) -> OwnedMutexGuard<()> {
-        let mutex = lock(&self.writers).entry(writer).or_default().clone();
+        let mutex = self.writers.lock().entry(writer).or_default().clone();
         mutex.lock_owned().await
     }
 
     pub fn count(&self, layout: &Layout, node: usize, before: &ProgressRow, after: &ProgressRow) {
-        lock(&self.totals).entry((layout.launch, node)).or_default().add(before, after);
+        self.totals.lock().entry((layout.launch, node)).or_default().add(before, after);
     }
 }
 
@@ -189,20 +190,20 @@ impl Runtime {
         let runs = |row: &PipelineRow| row.state == PipelineState::Running && row.splitting_to.is_none();
         let wanted = || view.pipelines.all().filter(|each| runs(&each.row));
         let launches: BTreeSet<u64> = view.pipelines.all().map(|each| each.row.launch).collect();
-        lock(&self.env.totals).retain(|(launch, _), _| launches.contains(launch));
-        lock(&self.env.writers).retain(|(launch, ..), _| launches.contains(launch));
+        self.env.totals.lock().retain(|(launch, _), _| launches.contains(launch));
+        self.env.writers.lock().retain(|(launch, ..), _| launches.contains(launch));
         self.env.gates.tidy(view);
         self.env.pipelines.store(wanted().count(), Relaxed);
-        lock(&self.running).retain(|launch, running| {
+        self.running.lock().retain(|launch, running| {
             wanted().any(|each| (each.row.launch, each.revision) == (*launch, running.revision))
         });
         for pipeline in wanted() {
-            if !lock(&self.running).contains_key(&pipeline.row.launch) {
+            if !self.running.lock().contains_key(&pipeline.row.launch) {
                 let started = self.start(pipeline, view);
-                lock(&self.running).insert(pipeline.row.launch, started);
+                self.running.lock().insert(pipeline.row.launch, started);
             }
         }
-        for running in lock(&self.running).values_mut() {
+        for running in self.running.lock().values_mut() {
             let Ok(launched) = &running.launched else { continue };
             launched.guests.close_unused();
             let runs = self.shards_here(&launched.layout);
@@ -271,7 +272,7 @@ impl Runtime {
 
     /// A running pipeline on this peer, or why it cannot run here.
     pub(super) fn launched(&self, launch: u64) -> Option<Result<Arc<Launched>>> {
-        lock(&self.running).get(&launch).map(|running| running.launched.clone())
+        self.running.lock().get(&launch).map(|running| running.launched.clone())
     }
 
     /// The report for this peer's member row. A kind whose code does not fit a running pipeline is left out, so
@@ -315,7 +316,7 @@ impl Runtime {
     /// The events that the sources of the existing pipelines have read on this peer.
     pub fn source_events(&self) -> u64 {
         let view = self.env.cluster.view();
-        let totals = lock(&self.env.totals);
+        let totals = self.env.totals.lock();
         let read = |row: &PipelineRow| -> u64 {
             let sources = (0..row.graph.nodes.len()).filter(|node| row.graph.inputs(*node).next().is_none());
             sources.filter_map(|node| totals.get(&(row.launch, node))).map(|totals| totals.events_in).sum()
@@ -325,7 +326,7 @@ impl Runtime {
 
     /// The splits that this peer reads for others, and the events that it has read for them.
     pub fn delegated(&self) -> (u64, u64) {
-        let running = lock(&self.running);
+        let running = self.running.lock();
         let splits: usize = running.values().flat_map(|it| &it.launched).map(|it| it.guests.count()).sum();
         (splits as u64, self.env.guest_events.load(Relaxed))
     }
@@ -342,7 +343,7 @@ impl Runtime {
         for layout in view.pipelines.all().map(|each| Layout::new(&each.row, &view)) {
             let runs = self.shards_here(&layout);
             for (node, stage) in layout.graph.nodes.iter().enumerate() {
-                let mut totals = lock(&self.env.totals).get(&(layout.launch, node)).cloned().unwrap_or_default();
+                let mut totals = self.env.totals.lock().get(&(layout.launch, node)).cloned().unwrap_or_default();
                 for (shard, port) in &runs {
                     if let Ok(Some(follower)) = port.rows.follower(layout.id(node)) {
                         let backlog = follower.backlog(&port.rows.replica).unwrap_or(0) as f64;
@@ -367,7 +368,7 @@ struct StopOnDrop<'a>(&'a Runtime);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        lock(&self.0.running).clear();
+        self.0.running.lock().clear();
         self.0.operations.abort_all();
         self.0.backups.abort_all();
         self.0.env.gates.clear();

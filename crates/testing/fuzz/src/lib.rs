@@ -15,11 +15,12 @@ mod mutate;
 mod protobuf;
 
 use mutate::Mutator;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Default number of mutations per target.
@@ -214,7 +215,7 @@ impl Watchdog {
             let (mut seen, mut ticks) = (0, 0);
             while !ended.load(Relaxed) {
                 std::thread::sleep(Duration::from_secs(1));
-                let now = now.lock().unwrap_or_else(PoisonError::into_inner);
+                let now = now.lock();
                 ticks = if now.0 == seen && now.1.is_some() { ticks + 1 } else { 0 };
                 seen = now.0;
                 if let (true, Some(input)) = (ticks > TIMEOUT_SECS, &now.1) {
@@ -228,7 +229,7 @@ impl Watchdog {
     }
 
     fn set_input(&self, input: Option<&[u8]>) {
-        let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut now = self.now.lock();
         now.0 += 1;
         now.1 = input.map(<[u8]>::to_vec);
     }

@@ -6,8 +6,9 @@ use super::workload::{Posting, Sum};
 use crate::checks::Violation;
 use crate::dice::Dice;
 use keystead::stream::{BatchId, Error, ErrorKind, Result, Sink, Timestamp, Windowed};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Of 1,000 publications, so many fail before they write, and as many after.
@@ -66,7 +67,7 @@ impl<T: Clone> Folder<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Content<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The sink through which a peer writes here.

@@ -2,7 +2,7 @@
 
 use super::Instant;
 use super::gate::Gate;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// Tolerance for clock readings taken back to back.
@@ -36,6 +36,10 @@ fn slept() -> Option<Duration> {
 #[derive(Debug)]
 pub struct Awake(Mutex<Option<(Duration, Instant)>>);
 
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for Awake {}
+impl std::panic::RefUnwindSafe for Awake {}
+
 impl Default for Awake {
     /// Starts monitoring now.
     fn default() -> Self {
@@ -49,7 +53,7 @@ impl Awake {
     /// The instant since which the clock has run without a pause; `None` if that cannot be determined.
     pub fn since(&self) -> Option<Instant> {
         let still = suspended_time()?;
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         match *known {
             Some((before, since)) if before.abs_diff(still) < 2 * TOLERANCE => Some(since),
             _ => {

@@ -1,8 +1,9 @@
 //! The gate that pauses a simulated node: while it is shut, none of the node's tasks is polled.
 
+use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -29,20 +30,20 @@ pub struct Gate {
     state: Mutex<GateState>,
 }
 
+// `parking_lot`'s locks would take these auto traits away from a public type.
+impl std::panic::UnwindSafe for Gate {}
+impl std::panic::RefUnwindSafe for Gate {}
+
 impl Gate {
     /// An open gate.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, GateState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stops the node: nothing spawned inside the gate runs until [`Gate::open`]. With
     /// `freeze_clock` the node's monotonic clock stands still meanwhile.
     pub fn shut(&self, freeze_clock: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.shut = true;
         if freeze_clock && state.frozen_at.is_none() {
             state.frozen_at = Some(tokio::time::Instant::now());
@@ -52,7 +53,7 @@ impl Gate {
     /// Lets the node run again.
     pub fn open(&self) {
         let wakers = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.shut = false;
             if let Some(since) = state.frozen_at.take() {
                 state.behind += since.elapsed();
@@ -75,7 +76,7 @@ impl Gate {
 
     /// Ready while the gate is open; else the task is woken when it opens.
     pub fn poll_open(&self, context: &mut Context<'_>) -> Poll<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.shut {
             state.waiting.push(context.waker().clone());
             return Poll::Pending;
@@ -85,7 +86,7 @@ impl Gate {
 
     /// How far the node's clock is behind tokio's.
     pub(super) fn behind(&self) -> Duration {
-        let state = self.state();
+        let state = self.state.lock();
         state.behind + state.frozen_at.map_or(Duration::ZERO, |since| since.elapsed())
     }
 

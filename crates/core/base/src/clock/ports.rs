@@ -1,8 +1,9 @@
 //! The ports: wall clock, random numbers, threads. Production's are here; the simulator has its own.
 
 use crate::error::{Error, Result};
+use parking_lot::Mutex;
 use rand::Rng;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::ThreadId;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -114,14 +115,10 @@ struct Idle {
 }
 
 impl Pool {
-    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Hands a job to an idle thread; gives it back when there is none.
     fn reuse(&self, mut job: Job) -> Option<Job> {
         loop {
-            let Some(worker) = self.idle().pop() else { return Some(job) };
+            let Some(worker) = self.idle.lock().pop() else { return Some(job) };
             match worker.jobs.send(job) {
                 Ok(()) => return None,
                 Err(mpsc::SendError(back)) => job = back,
@@ -137,7 +134,7 @@ impl Pool {
             job();
             let (sender, jobs) = mpsc::sync_channel(1);
             {
-                let mut idle = self.idle();
+                let mut idle = self.idle.lock();
                 if idle.len() >= MAX_IDLE {
                     return;
                 }
@@ -147,7 +144,7 @@ impl Pool {
                 Ok(next) => next,
                 Err(_) => {
                     let me = std::thread::current().id();
-                    self.idle().retain(|other| other.thread != me);
+                    self.idle.lock().retain(|other| other.thread != me);
                     // If another thread has already claimed this worker, its job is about to arrive.
                     match jobs.recv() {
                         Ok(next) => next,

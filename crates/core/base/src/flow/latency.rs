@@ -1,10 +1,10 @@
 //! Latency histograms: of commits between two samples, of about the last minute, and since the start.
 
-use super::lock;
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Longer durations count as one hour.
@@ -134,12 +134,12 @@ impl CommitTimes {
     }
 
     pub(super) fn record(&self, time: Duration) {
-        lock(&self.0).record(time);
+        self.0.lock().record(time);
     }
 
     /// Summarizes the commits since the previous call, and starts again.
     pub fn look(&self) -> CommitSummary {
-        let latencies = std::mem::take(&mut *lock(&self.0));
+        let latencies = std::mem::take(&mut *self.0.lock());
         let summary = latencies.summary();
         CommitSummary { count: summary.count, p99: Duration::from_micros(summary.p99_us) }
     }

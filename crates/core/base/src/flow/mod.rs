@@ -35,7 +35,6 @@ pub use throttle::BackgroundThrottle;
 pub use window::ProposalWindow;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// A peer's load monitor, and the state of the policies that the whole peer shares.
@@ -64,9 +63,4 @@ impl FlowControl {
     pub fn admitted(&self, limit: usize) -> usize {
         admission::admitted(self.admitted.load(Relaxed), limit)
     }
-}
-
-/// Locks a mutex under which nothing panics.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,11 +4,10 @@
 //! and contended CPUs.
 
 use super::latency::{CommitTimes, LatencyCounts};
-use super::lock;
 use crate::clock::Instant;
+use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{Read, Seek};
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -88,7 +87,7 @@ impl LoadMonitor {
     pub fn record_commit(&self, time: Duration) -> CommitLatency {
         self.commit_times.record(time);
         self.commit_counts.record(time);
-        let mut latency = lock(&self.commit_latency);
+        let mut latency = self.commit_latency.lock();
         latency.record(time);
         *latency
     }
@@ -98,24 +97,24 @@ impl LoadMonitor {
         if probe.elapsed() < RUN_QUEUE_SLICE {
             return Some(probe);
         }
-        lock(&self.commit_latency).lacks_cpu = probe.slice().is_some_and(WorkSlice::is_contended);
+        self.commit_latency.lock().lacks_cpu = probe.slice().is_some_and(WorkSlice::is_contended);
         probe.restart()
     }
 
     /// Whether the runtime has lately had to queue for a CPU. Always false where the system does not tell.
     pub fn lacks_cpu(&self) -> bool {
-        lock(&self.commit_latency).lacks_cpu
+        self.commit_latency.lock().lacks_cpu
     }
 
     pub(super) fn record_tick(&self, delay: Duration) {
-        let mut mean = lock(&self.tick_delay);
+        let mut mean = self.tick_delay.lock();
         // One long pause must not count as starvation.
         *mean = (*mean * 31 + delay.min(STARVED_TICK * 4)) / 32;
     }
 
     /// Whether the runtime has had too little CPU time for some seconds.
     pub fn is_starved(&self) -> bool {
-        *lock(&self.tick_delay) >= STARVED_TICK && self.lacks_cpu()
+        *self.tick_delay.lock() >= STARVED_TICK && self.lacks_cpu()
     }
 
     /// Whether a tick that ran this late shows that the runtime is overloaded.
@@ -126,7 +125,7 @@ impl LoadMonitor {
     /// Ends the current interval. `log_entries` counts all entries that the log has written so far.
     pub fn sample(&self, log_entries: u64) -> LoadSample {
         let now = Instant::now();
-        let (since, entries_before) = std::mem::replace(&mut *lock(&self.sampled), (now, log_entries));
+        let (since, entries_before) = std::mem::replace(&mut *self.sampled.lock(), (now, log_entries));
         let (span, commits) = (now.saturating_duration_since(since), self.commit_times.look());
         let log_is_quiet = (log_entries.saturating_sub(entries_before) as f64) < QUIET_LOG_RATE * span.as_secs_f64();
         LoadSample { span, commits: commits.count, p99: commits.p99, log_is_quiet }
@@ -210,12 +209,12 @@ mod tests {
     #[test]
     fn starvation_takes_many_late_ticks_and_a_wait_for_the_cpu() {
         let monitor = LoadMonitor::default();
-        lock(&monitor.commit_latency).lacks_cpu = true;
+        monitor.commit_latency.lock().lacks_cpu = true;
         monitor.record_tick(Duration::from_secs(60));
         assert!(!monitor.is_starved(), "a pause");
         (0..40).for_each(|_| monitor.record_tick(Duration::from_millis(90)));
         assert!(monitor.is_starved());
-        lock(&monitor.commit_latency).lacks_cpu = false;
+        monitor.commit_latency.lock().lacks_cpu = false;
         assert!(!monitor.is_starved(), "busy with its own work");
     }
 

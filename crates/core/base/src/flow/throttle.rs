@@ -2,10 +2,10 @@
 //!
 //! The threads share one account of pauses, so the priority bounds their total time and not each thread's.
 
+use super::WorkSlice;
 use super::background::Priority;
-use super::{WorkSlice, lock};
 use crate::clock::Instant;
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// No single pause is longer, however much work was done.
@@ -28,25 +28,25 @@ impl Default for BackgroundThrottle {
 impl BackgroundThrottle {
     /// Sets the priority of background work from now on.
     pub fn set(&self, priority: Priority) {
-        *lock(&self.priority) = priority;
+        *self.priority.lock() = priority;
     }
 
     /// Whether background work must not pause at all.
     pub fn is_urgent(&self) -> bool {
-        *lock(&self.priority) == Priority::Great
+        *self.priority.lock() == Priority::Great
     }
 
     /// Accounts for a slice of work and returns when its thread may continue, or `None` if it need not pause.
     pub fn pause_after(&self, slice: WorkSlice, now: Instant) -> Option<Instant> {
-        let factor = lock(&self.priority).pause_factor(slice.is_contended());
-        let mut until = lock(&self.paused_until);
+        let factor = self.priority.lock().pause_factor(slice.is_contended());
+        let mut until = self.paused_until.lock();
         let from = until.map_or(now, |until| until.max(now));
         *until = (factor > 0).then(|| (from + slice.worked * factor).min(now + MAX_PAUSE));
         *until
     }
 
     pub fn paused_until(&self) -> Option<Instant> {
-        *lock(&self.paused_until)
+        *self.paused_until.lock()
     }
 }
 

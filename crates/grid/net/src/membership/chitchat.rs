@@ -20,9 +20,10 @@ use keystead_base::PROTOCOL_VERSION;
 use keystead_base::clock::{self, Gate, JoinHandle};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{Incarnation, NodeId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -312,7 +313,7 @@ struct Opened(Mutex<Option<Box<dyn Socket>>>);
 #[async_trait::async_trait]
 impl Transport for Opened {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let socket = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let socket = self.0.lock().take();
         socket.ok_or_else(|| anyhow::anyhow!("the gossip socket has been taken already"))
     }
 }

@@ -13,10 +13,11 @@ use grid_proto::keystead::peer::v1::{RequestFrame, Requests, ToCallee, ToCaller,
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::Result;
 use keystead_base::types::NodeId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -88,23 +89,19 @@ impl Connection {
         Connection { peer, greeted_as: me, relay, calls, frames, stop, _stop_on_drop: stop_on_drop }
     }
 
-    fn calls(&self) -> MutexGuard<'_, Calls> {
-        lock(&self.calls)
-    }
-
     pub(super) fn ended(&self) -> bool {
-        self.calls().ended
+        self.calls.lock().ended
     }
 
     /// Ends the connection; every call that waits on it ends as broken.
     pub(super) fn close(&self) {
         self.stop.cancel();
-        self.calls().end();
+        self.calls.lock().end();
     }
 
     /// Whether responses have been outstanding for this long with nothing received.
     pub(super) fn silent_for(&self, at_least: Duration) -> bool {
-        self.calls().silent_since.is_some_and(|since| since.elapsed() >= at_least)
+        self.calls.lock().silent_since.is_some_and(|since| since.elapsed() >= at_least)
     }
 
     /// Sends one frame and waits for its response. `frame.id` is set here.
@@ -121,7 +118,7 @@ impl Connection {
     /// Queues a frame; under the lock, so that ids rise in the queue.
     fn send(&self, mut frame: RequestFrame, held: HeldBytes) -> Option<(u64, oneshot::Receiver<Result<Bytes>>)> {
         let (response, receiver) = oneshot::channel();
-        let mut calls = self.calls();
+        let mut calls = self.calls.lock();
         if calls.ended {
             return None;
         }
@@ -147,7 +144,7 @@ struct Forget<'a> {
 
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
-        self.connection.calls().waiting.remove(&self.id);
+        self.connection.calls.lock().waiting.remove(&self.id);
     }
 }
 
@@ -156,10 +153,6 @@ impl Calls {
         self.ended = true;
         self.waiting.clear();
     }
-}
-
-fn lock(calls: &Mutex<Calls>) -> MutexGuard<'_, Calls> {
-    calls.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[derive(PartialEq)]
@@ -190,7 +183,7 @@ impl Reader {
                 }
             }
         };
-        lock(&self.calls).end();
+        self.calls.lock().end();
         // Stops the writer.
         self.stop.cancel();
         ended
@@ -198,7 +191,7 @@ impl Reader {
 
     fn take(&self, message: ToCaller) {
         let Some(to_caller::Content::Responses(responses)) = message.content else { return };
-        let mut calls = lock(&self.calls);
+        let mut calls = self.calls.lock();
         for frame in responses.frames {
             // A response to an abandoned call is ignored.
             let Some(waiting) = calls.waiting.remove(&frame.id) else { continue };

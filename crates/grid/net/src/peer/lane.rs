@@ -13,8 +13,9 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::Incarnation;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -86,21 +87,13 @@ impl LaneSlot {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn stall_state(&self) -> MutexGuard<'_, StallState> {
-        self.stall_state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn idle(&self) -> bool {
         self.outstanding.load(Relaxed) == 0
     }
 
     /// Clears the backoff, so that the next call reconnects immediately.
     pub(super) fn reset(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if matches!(*state, State::BackingOff { .. }) {
             *state = State::Down;
         }
@@ -113,7 +106,7 @@ impl LaneSlot {
 
     /// Ends the connection and every call on it.
     pub(super) fn disconnect(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let State::Up(connection) = &*state {
             connection.close();
             *state = State::Down;
@@ -224,7 +217,7 @@ impl LaneSlot {
 
     fn next_step(self: &Arc<Self>, me: &PeerIdentity) -> NextStep {
         let epoch = self.link.epoch();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut backoff = Backoff::new(self.context.config.backoff_first, self.context.config.backoff_max);
         match &*state {
             State::Up(connection)
@@ -251,16 +244,16 @@ impl LaneSlot {
         if !connection.silent_for(stalled) {
             return;
         }
-        let silence = stalled * self.stall_state().false_alarms.factor(Instant::now()) + self.link.allowance();
+        let silence = stalled * self.stall_state.lock().false_alarms.factor(Instant::now()) + self.link.allowance();
         if !connection.silent_for(silence) {
             return;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if matches!(&*state, State::Up(current) if Arc::ptr_eq(current, connection)) {
             tracing::debug!(target_peer = ?self.target, "abandoning a stalled connection");
             *state = State::Down;
             drop(state);
-            self.stall_state().abandoned = Some((Instant::now(), silence, connection.peer.incarnation));
+            self.stall_state.lock().abandoned = Some((Instant::now(), silence, connection.peer.incarnation));
             // Calls still waiting on it keep their own deadlines; it ends with the last of them.
             self.context.notify(PeerEvent::Lost(connection.peer.node));
         }
@@ -303,7 +296,7 @@ impl Drop for AttemptEnding {
         self.slot.has_failed.store(result.is_err(), Relaxed);
         let (state, event) = match result {
             Ok(connection) => {
-                let mut stall_state = self.slot.stall_state();
+                let mut stall_state = self.slot.stall_state.lock();
                 if let Some((abandoned, silence, known_incarnation)) = stall_state.abandoned.take()
                     && known_incarnation == connection.peer.incarnation
                     && stall_state.false_alarms.was_there(abandoned, Instant::now())
@@ -326,7 +319,7 @@ impl Drop for AttemptEnding {
                 (State::BackingOff { epoch: self.epoch, until, backoff: self.backoff, error }, event)
             }
         };
-        *self.slot.state() = state;
+        *self.slot.state.lock() = state;
         if let Some(event) = event {
             self.slot.context.notify(event);
         }

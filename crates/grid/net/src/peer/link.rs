@@ -8,9 +8,9 @@ use super::dial::{Target, dial};
 use super::round_trips::RoundTrips;
 use super::transport::Context;
 use keystead_base::clock::{self, Instant};
-use keystead_base::flow::lock;
 use keystead_base::types::NodeId;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -47,42 +47,42 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn record_round_trip(&self, sample: Duration) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.round_trips.record(sample, Instant::now());
         state.is_unreachable = false;
     }
 
     pub(super) fn usual_round_trip(&self) -> Duration {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         // A peer that was slow before it died must not slow the others.
         if state.is_unreachable { Duration::ZERO } else { state.round_trips.usual() }
     }
 
     /// What is added to each timeout: the call's own round trip, and one that the callee may need for its answer.
     pub(super) fn allowance(&self) -> Duration {
-        lock(&self.state).round_trips.worst(Instant::now()) * 2
+        self.state.lock().round_trips.worst(Instant::now()) * 2
     }
 
     /// The peer that connections go through, if any.
     pub(super) fn relay(&self) -> Option<NodeId> {
-        lock(&self.state).relay
+        self.state.lock().relay
     }
 
     /// Changes with the route, and when any lane connects. Either makes an earlier failure meaningless.
     pub(super) fn epoch(&self) -> Epoch {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         Epoch { relay: state.relay, connections: state.connections }
     }
 
     /// Records a new connection, and how long its handshake took.
     pub(super) fn connected(&self, round_trip: Duration) {
         self.record_round_trip(round_trip);
-        lock(&self.state).connections += 1;
+        self.state.lock().connections += 1;
     }
 
     /// Records that no connection could be made by way of `relay`.
     pub(super) fn failed(self: &Arc<Self>, context: &Arc<Context>, node: NodeId, relay: Option<NodeId>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_unreachable = true;
         if relay.is_some() && state.relay == relay {
             state.relay = None;
@@ -95,7 +95,7 @@ impl Link {
         let (link, context) = (self.clone(), context.clone());
         clock::spawn(async move {
             context.stop.run_until_cancelled(link.tend(&context, node)).await;
-            let mut state = lock(&link.state);
+            let mut state = link.state.lock();
             (state.relay, state.is_tended) = (None, false);
         });
     }
@@ -130,7 +130,7 @@ impl Link {
                 tracing::warn!(peer = %node, relay = found.map(tracing::field::display), "the link to a peer is cut");
             }
             if found != current || current.is_none() {
-                lock(&self.state).relay = found;
+                self.state.lock().relay = found;
             }
             let _ = clock::timeout(RETRY_AFTER, self.relay_failed.notified()).await;
         }

@@ -3,9 +3,10 @@
 
 use super::PeerIdentity;
 use keystead_base::types::{Incarnation, NodeId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// Incarnations remembered of one peer.
 const MAX_INCARNATIONS: usize = 4;
@@ -22,10 +23,6 @@ pub(super) struct Positions {
 }
 
 impl Positions {
-    fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sets what new connections announce. Only the first call has an effect.
     pub(super) fn announce(&self, position: Arc<AtomicU64>) {
         self.own.get_or_init(|| position);
@@ -37,7 +34,7 @@ impl Positions {
 
     /// Where a connection records the positions that `peer` announces.
     pub(super) fn slot(&self, peer: &PeerIdentity) -> Option<Arc<AtomicU64>> {
-        let mut heard = self.heard();
+        let mut heard = self.heard.lock();
         if heard.len() >= MAX_NODES && !heard.contains_key(&peer.node) {
             return None;
         }
@@ -53,12 +50,12 @@ impl Positions {
     }
 
     pub(super) fn forget(&self, node: NodeId) {
-        self.heard().remove(&node);
+        self.heard.lock().remove(&node);
     }
 
     /// The incarnations of `node` that announced a position, each with the highest.
     pub(super) fn of(&self, node: NodeId) -> Vec<(Incarnation, u64)> {
-        let heard = self.heard();
+        let heard = self.heard.lock();
         let all = heard.get(&node).into_iter().flatten().map(|(start, slot)| (*start, slot.load(Ordering::Relaxed)));
         all.filter(|(_, position)| *position > 0).collect()
     }
@@ -78,6 +75,6 @@ mod tests {
             positions.slot(&peer(start));
         }
         assert_eq!(positions.of(NodeId(1)), [(Incarnation(1), 77)]);
-        assert_eq!(positions.heard()[&NodeId(1)].len(), MAX_INCARNATIONS);
+        assert_eq!(positions.heard.lock()[&NodeId(1)].len(), MAX_INCARNATIONS);
     }
 }

@@ -15,9 +15,10 @@ use grid_proto::keystead::peer::v1::{
 use keystead_base::clock;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::GroupId;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
@@ -160,7 +161,7 @@ struct GroupCounts(Mutex<BTreeMap<u32, usize>>);
 
 impl GroupCounts {
     fn counts(&self) -> MutexGuard<'_, BTreeMap<u32, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Admits a call for a group if fewer than `most` are in flight.

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use grid_proto::keystead::peer::v1::RequestFrame;
 use keystead_base::error::Result;
 use keystead_base::types::{GroupId, Incarnation, NodeId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
@@ -79,12 +80,8 @@ impl PeerTransport {
         Arc::new(PeerTransport { context: Arc::new(context), slots: Mutex::default() })
     }
 
-    fn slots(&self) -> MutexGuard<'_, Slots> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn slot_of_node(&self, node: NodeId, lane: impl Into<Option<Lane>>) -> Arc<LaneSlot> {
-        let (lane, mut slots) = (lane.into(), self.slots());
+        let (lane, mut slots) = (lane.into(), self.slots.lock());
         let Slots { nodes, links, .. } = &mut *slots;
         let new =
             || LaneSlot::new(self.context.clone(), Target::Node(node), lane, links.entry(node).or_default().clone());
@@ -92,7 +89,7 @@ impl PeerTransport {
     }
 
     fn slot_of_address(&self, address: &str, lane: Lane) -> Arc<LaneSlot> {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         let address: Arc<str> = address.into();
         if slots.addresses.len() >= self.context.config.max_addresses {
             slots.addresses.retain(|key, slot| key.0 == address || !slot.idle());
@@ -182,7 +179,7 @@ impl PeerTransport {
 
     /// Whether the lane's last attempt to connect to the node has failed. A new one changes that only when it ends.
     pub fn has_failed(&self, node: NodeId, lane: Lane) -> bool {
-        self.slots().nodes.get(&(node, Some(lane))).is_some_and(|slot| slot.has_failed())
+        self.slots.lock().nodes.get(&(node, Some(lane))).is_some_and(|slot| slot.has_failed())
     }
 
     /// Closes all connections to a node and forgets it; in-flight calls fail with `OutcomeUnknown`.
@@ -190,7 +187,7 @@ impl PeerTransport {
         for slot in self.lanes(node) {
             slot.disconnect();
         }
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         slots.nodes.retain(|key, _| key.0 != node);
         slots.links.remove(&node);
     }
@@ -203,7 +200,7 @@ impl PeerTransport {
 
     /// The usual round trip to a node; zero until it has been called, and while it is unreachable.
     pub fn round_trip(&self, node: NodeId) -> Duration {
-        self.slots().links.get(&node).map_or(Duration::ZERO, |link| link.usual_round_trip())
+        self.slots.lock().links.get(&node).map_or(Duration::ZERO, |link| link.usual_round_trip())
     }
 
     /// How many calls for one partition a connection may have in flight, by this node's configuration.
@@ -213,21 +210,21 @@ impl PeerTransport {
 
     /// The longest usual round trip to any node.
     pub fn longest_round_trip(&self) -> Duration {
-        self.slots().links.values().map(|link| link.usual_round_trip()).max().unwrap_or_default()
+        self.slots.lock().links.values().map(|link| link.usual_round_trip()).max().unwrap_or_default()
     }
 
     /// Records how long a call took that the node answers at once. It keeps a link without control calls measured.
     pub fn record_round_trip(&self, node: NodeId, took: Duration) {
-        self.slots().links.get(&node).into_iter().for_each(|link| link.record_round_trip(took));
+        self.slots.lock().links.get(&node).into_iter().for_each(|link| link.record_round_trip(took));
     }
 
     /// The nodes that are reached through a relay, each with that relay.
     pub fn relayed(&self) -> Vec<(NodeId, NodeId)> {
-        self.slots().links.iter().filter_map(|(node, link)| Some((*node, link.relay()?))).collect()
+        self.slots.lock().links.iter().filter_map(|(node, link)| Some((*node, link.relay()?))).collect()
     }
 
     fn lanes(&self, node: NodeId) -> Vec<Arc<LaneSlot>> {
-        self.slots().nodes.iter().filter(|(key, _)| key.0 == node).map(|(_, slot)| slot.clone()).collect()
+        self.slots.lock().nodes.iter().filter(|(key, _)| key.0 == node).map(|(_, slot)| slot.clone()).collect()
     }
 
     /// Subscribes to connection events.
@@ -243,7 +240,7 @@ impl PeerTransport {
     /// Ends all connections, so that the server's shutdown need not wait for them.
     pub fn shutdown(&self) {
         self.context.stop.cancel();
-        let slots = std::mem::take(&mut *self.slots());
+        let slots = std::mem::take(&mut *self.slots.lock());
         slots.nodes.values().chain(slots.addresses.values()).for_each(|slot| slot.disconnect());
     }
 }

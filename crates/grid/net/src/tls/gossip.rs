@@ -10,10 +10,11 @@ use crate::{BoxIo, Network};
 use bytes::{BufMut, Bytes};
 use futures::StreamExt;
 use keystead_base::clock::{self, Instant};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
@@ -56,13 +57,9 @@ impl GossipLinks {
         Arc::new(GossipLinks { network, queues: Mutex::new(Some(BTreeMap::new())), deliver, received: received.into() })
     }
 
-    fn queues(&self) -> MutexGuard<'_, Option<BTreeMap<SocketAddr, mpsc::Sender<Outgoing>>>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a link; `None` at the limit or after gossip has stopped.
     fn add(&self, address: SocketAddr) -> Option<mpsc::Receiver<Outgoing>> {
-        let mut queues = self.queues();
+        let mut queues = self.queues.lock();
         let queues = queues.as_mut()?;
         queues.retain(|_, queue| !queue.is_closed());
         (queues.len() < MAX_LINKS).then(|| {
@@ -90,14 +87,14 @@ impl GossipLinks {
 #[async_trait::async_trait]
 impl Links for GossipLinks {
     fn reaches(&self, to: SocketAddr) -> bool {
-        self.queues().as_ref().and_then(|queues| queues.get(&to)).is_some_and(|queue| !queue.is_closed())
+        self.queues.lock().as_ref().and_then(|queues| queues.get(&to)).is_some_and(|queue| !queue.is_closed())
     }
 
     fn send(&self, to: SocketAddr, message: &[u8], is_request: bool) {
         if is_request && !self.reaches(to) {
             self.dial(to);
         }
-        if let Some(queue) = self.queues().as_ref().and_then(|queues| queues.get(&to)) {
+        if let Some(queue) = self.queues.lock().as_ref().and_then(|queues| queues.get(&to)) {
             drop(queue.try_send(Outgoing { message: message.to_vec(), is_request }));
         }
     }
@@ -107,7 +104,7 @@ impl Links for GossipLinks {
     }
 
     fn close(&self) {
-        self.queues().take();
+        self.queues.lock().take();
     }
 }
 

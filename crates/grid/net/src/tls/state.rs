@@ -4,9 +4,10 @@ use super::TlsMode;
 use keystead_base::clock::{self, Instant};
 use keystead_security::tls::cert::{self, format_time};
 use keystead_security::tls::{PeerTls, Reload};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often the certificate files are read.
@@ -55,7 +56,7 @@ impl State {
     /// Counts a failure, and returns whether to log it.
     fn count(&self, key: String) -> bool {
         self.failures.fetch_add(1, Relaxed);
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         logged.retain(|_, at| at.elapsed() < LOG_PERIOD);
         let is_new = logged.len() < MAX_LOGGED && !logged.contains_key(&key);
         if is_new {

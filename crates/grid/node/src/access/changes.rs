@@ -8,7 +8,8 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::NodeId;
 use keystead_meta::{MetaView, RowChange, access as rows};
 use keystead_security::access::{Accounts, Change, random_id};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the first user waits for members that have only just started, and how often it looks.
@@ -121,12 +122,12 @@ impl Access {
             }
             let after = self.changed(caller, &before, &id, change)?;
             let changes = vec![rows::replace(view, after.encode().map_err(coded)?)];
-            *changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Changed { before, after });
+            *changed.lock() = Some(Changed { before, after });
             Ok(changes)
         };
         metadata.change(&plan).await?;
         self.follow(&metadata.view());
-        let changed = changed.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let changed = changed.into_inner();
         changed.ok_or_else(|| Error::internal("a change of users was written without being planned"))
     }
 

@@ -7,7 +7,8 @@ use keystead_base::clock::{Instant, ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
 use keystead_security::access::ScramExchange;
 use keystead_security::access::{Accounts, Limiter, Login, PasswordCache, TokenKind, TokenText, Verifier};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// The passwords that are hashed at a time, on threads of low priority.
@@ -24,10 +25,6 @@ pub(super) struct Logins {
     hashing: Arc<Semaphore>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Logins {
     pub(super) fn new(began: Instant) -> Self {
         let (waiting, hashing) = (Semaphore::new(MAX_WAITING_PASSWORDS), Arc::new(Semaphore::new(HASHING_THREADS)));
@@ -39,7 +36,7 @@ impl Logins {
     }
 
     fn admit(&self, address: &str, login: Login<'_>, now_ms: u64) -> Result<(), Refusal> {
-        match lock(&self.limiter).wait_ms(address, login, now_ms) {
+        match self.limiter.lock().wait_ms(address, login, now_ms) {
             Some(wait_ms) => Err(Refusal::RateLimited { wait_ms, is_token: matches!(login, Login::Token) }),
             None => Ok(()),
         }
@@ -50,12 +47,12 @@ impl Logins {
     fn verify(&self, attempt: &Attempt, verifier: &Verifier, now_ms: u64) -> Result<(), Refusal> {
         let Attempt { user, password, address } = attempt;
         self.admit(address, Login::Password(user), now_ms)?;
-        let is_cached = lock(&self.cache).knows(user, verifier, password);
+        let is_cached = self.cache.lock().knows(user, verifier, password);
         if is_cached || verifier.matches(password) {
-            lock(&self.cache).remember(user, address, verifier, password);
+            self.cache.lock().remember(user, address, verifier, password);
             return Ok(());
         }
-        lock(&self.limiter).fail(address, Login::Password(user), now_ms);
+        self.limiter.lock().fail(address, Login::Password(user), now_ms);
         Err(Refusal::WrongPassword)
     }
 }
@@ -130,7 +127,7 @@ impl Access {
             self.refresh().await;
         }
         recognise().ok_or_else(|| {
-            lock(&self.logins.limiter).fail(address, Login::Token, self.logins.now_ms());
+            self.logins.limiter.lock().fail(address, Login::Token, self.logins.now_ms());
             Refusal::WrongToken
         })
     }
@@ -147,7 +144,7 @@ impl Access {
     async fn by_password(&self, accounts: &Accounts, attempt: &Arc<Attempt>) -> Result<Result<Verifier, Refusal>> {
         let Attempt { user, password, address } = &**attempt;
         let verifier = accounts.verifier(user);
-        if lock(&self.logins.cache).continues(address, &verifier, password) {
+        if self.logins.cache.lock().continues(address, &verifier, password) {
             return Ok(Ok(verifier));
         }
         // A limited address takes no place in the queue.
@@ -231,7 +228,7 @@ impl Access {
         // Asked again, because many exchanges may have begun before the first failed.
         let outcome = self.logins.admit(address, Login::Password(&user), now_ms).and_then(|()| {
             proved.ok_or_else(|| {
-                lock(&self.logins.limiter).fail(address, Login::Password(&user), now_ms);
+                self.logins.limiter.lock().fail(address, Login::Password(&user), now_ms);
                 Refusal::WrongPassword
             })
         });

@@ -11,10 +11,11 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId};
 use keystead_net::peer::{Lane, PeerTransport};
 use keystead_runtime::Runtime;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The longest that a peer which has just failed, and which gossip still considers alive, can delay the answer.
@@ -74,13 +75,9 @@ impl Stats {
         Stats { directory, hosting, pipelines, transport, started: Instant::now(), urls: Mutex::default() }
     }
 
-    fn urls(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sets the URL that this peer reports for its HTTP listener.
     pub fn set_url(&self, url: String) {
-        self.urls().insert(self.directory.me(), url);
+        self.urls.lock().insert(self.directory.me(), url);
     }
 
     pub(crate) fn report(&self) -> Report {
@@ -100,7 +97,7 @@ impl Stats {
             memory_limit: memory.limit().unwrap_or(0),
             memory_resident: resident_bytes(),
         };
-        Report { http: self.urls().get(&self.directory.me()).cloned(), figures }
+        Report { http: self.urls.lock().get(&self.directory.me()).cloned(), figures }
     }
 
     async fn ask(&self, node: NodeId) -> Result<Report> {
@@ -118,7 +115,7 @@ impl Stats {
     pub async fn gather(&self) -> Vec<PeerStats> {
         let view = self.directory.view();
         let reports = futures::future::join_all(view.members.keys().map(|node| self.ask(*node))).await;
-        let mut urls = self.urls();
+        let mut urls = self.urls.lock();
         urls.retain(|node, _| *node == self.directory.me() || view.members.contains_key(node));
         let mut peers = Vec::new();
         for ((node, member), report) in view.members.iter().zip(reports) {

@@ -15,9 +15,10 @@ use keystead_net::peer::{AddressBook, PeerIdentity};
 use keystead_partition::repartition::Courier;
 use keystead_partition::{MapCopies, MapCopy, MapDirectory, Standing};
 use keystead_transactions::Links;
+use parking_lot::RwLock;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 /// The name of the meta group's built-in map; no user map can have it.
@@ -91,17 +92,17 @@ impl Directory {
 
     /// The node's current identity.
     pub fn identity(&self) -> Identity {
-        self.identity.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.identity.read().clone()
     }
 
     /// Replaces the identity, which must already be persisted.
     pub fn set_identity(&self, identity: Identity) {
-        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = identity;
+        *self.identity.write() = identity;
     }
 
     /// Reads the directory's record of its starts.
     pub fn history<T>(&self, read: impl FnOnce(&History) -> T) -> T {
-        read(&self.identity.read().unwrap_or_else(PoisonError::into_inner).history)
+        read(&self.identity.read().history)
     }
 
     /// Whether a replica must not run because the directory is an older copy.
@@ -111,12 +112,12 @@ impl Directory {
 
     /// This node's id.
     pub fn me(&self) -> NodeId {
-        self.identity.read().unwrap_or_else(PoisonError::into_inner).node
+        self.identity.read().node
     }
 
     /// The identity that this node presents in handshakes. It includes the grid id once bootstrap is confirmed.
     pub fn greeting(&self) -> PeerIdentity {
-        let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
+        let identity = self.identity.read();
         PeerIdentity {
             grid: identity.record.as_ref().filter(|_| identity.founded).map(|record| record.grid),
             node: identity.node,
@@ -127,7 +128,7 @@ impl Directory {
 
     /// Whether a node is excluded from the forced recovery of the meta group that this node takes part in.
     pub fn is_excluded(&self, node: NodeId) -> bool {
-        let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
+        let identity = self.identity.read();
         let recovering = identity.founds_anew.as_ref().map(|begun| &begun.survivors);
         let survivors = recovering.or(identity.promise.as_ref().map(|promise| &promise.survivors));
         survivors.is_some_and(|survivors| !survivors.contains(&node))
@@ -135,18 +136,18 @@ impl Directory {
 
     /// The grid's bootstrap record, once bootstrap is confirmed.
     pub fn record(&self) -> Option<BootstrapRecord> {
-        let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
+        let identity = self.identity.read();
         identity.record.clone().filter(|_| identity.founded)
     }
 
     /// The health fault that makes this node give up its leaderships; `None` while it is fit to lead.
     pub fn trouble(&self) -> Option<String> {
-        self.trouble.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.trouble.read().clone()
     }
 
     /// Sets or clears the health fault. Returns whether the node's fitness to lead changed.
     pub fn set_trouble(&self, trouble: Option<String>) -> bool {
-        let mut known = self.trouble.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.trouble.write();
         // A different text, such as a slightly different clock offset, does not count as a change.
         let changed = known.is_some() != trouble.is_some();
         *known = trouble;
@@ -154,12 +155,12 @@ impl Directory {
     }
 
     pub(crate) fn slowness(&self) -> Option<&'static str> {
-        *self.slowness.read().unwrap_or_else(PoisonError::into_inner)
+        *self.slowness.read()
     }
 
     /// Returns whether that is a change.
     pub(crate) fn set_slowness(&self, why: Option<&'static str>) -> bool {
-        std::mem::replace(&mut *self.slowness.write().unwrap_or_else(PoisonError::into_inner), why) != why
+        std::mem::replace(&mut *self.slowness.write(), why) != why
     }
 
     /// Why this node should not take on more leaderships, if there is a reason: it is unfit, is shutting down, or has
@@ -213,12 +214,12 @@ impl Directory {
 
     /// Describes the local groups that appear to have lost their quorum permanently.
     pub fn lost_quorum(&self) -> Option<String> {
-        self.lost_quorum.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lost_quorum.read().clone()
     }
 
     /// Records which groups appear to have lost their quorum permanently. Returns whether that changed.
     pub fn set_lost_quorum(&self, lost_quorum: Option<String>) -> bool {
-        let mut known = self.lost_quorum.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.lost_quorum.write();
         std::mem::replace(&mut *known, lost_quorum) != *known
     }
 
@@ -341,7 +342,7 @@ impl AddressBook for Directory {
         if let Some(address) = self.view.borrow().address(node) {
             return Some(address.to_owned());
         }
-        let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
+        let identity = self.identity.read();
         let founders = identity.record.iter().flat_map(|record| &record.founders);
         founders.into_iter().find(|founder| founder.node == node).map(|founder| founder.address.clone())
     }

@@ -13,9 +13,10 @@ use keystead_base::error::Result;
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_meta::{self as meta, Avoided, Liveness, MemberIntent, MetaView, MoveLimits, MovePlan};
 use keystead_raft::GroupStatus;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Limits and delays of rebalancing.
@@ -198,22 +199,18 @@ impl Movement {
 
     /// Resets the state, because another peer now leads the meta group.
     pub fn forget(&self) {
-        *self.memory() = ControllerState::default();
+        *self.memory.lock() = ControllerState::default();
     }
 
     /// When the next plan is due, if the membership has just changed.
     pub fn due(&self) -> Option<Instant> {
-        let due = self.memory().stability.since? + self.config.settle;
+        let due = self.memory.lock().stability.since? + self.config.settle;
         Some(due).filter(|due| *due > Instant::now())
-    }
-
-    fn memory(&self) -> MutexGuard<'_, ControllerState> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The unreachable members and how long each has been so. Known only while this node leads the meta group.
     pub fn away(&self) -> Vec<(NodeId, Duration)> {
-        let memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let memory = self.memory.lock();
         memory.unreachable_since.iter().map(|(node, since)| (*node, since.elapsed())).collect()
     }
 
@@ -259,17 +256,17 @@ impl Movement {
             );
             return self.meta_store.write(vec![change]).await;
         }
-        let avoided = self.memory().avoided(&view, &liveness.alive, self.config.abandon_after * 2);
+        let avoided = self.memory.lock().avoided(&view, &liveness.alive, self.config.abandon_after * 2);
         let seen = (view.version, liveness, avoided);
-        if self.memory().last_empty_plan.as_ref() == Some(&seen) {
+        if self.memory.lock().last_empty_plan.as_ref() == Some(&seen) {
             return Ok(());
         }
         let limits = MoveLimits { per_grid: self.config.moves_per_grid, per_node: self.config.moves_per_node };
         let plan = meta::plan_moves_avoiding(&view, &seen.1, &seen.2, &limits)?;
         // The planner knows why it abandons a move, and needs no pause before the next.
-        self.memory().incoming.retain(|(group, _)| !plan.abandoned.contains(group));
+        self.memory.lock().incoming.retain(|(group, _)| !plan.abandoned.contains(group));
         if plan.changes.is_empty() {
-            self.memory().last_empty_plan = Some(seen);
+            self.memory.lock().last_empty_plan = Some(seen);
             return Ok(());
         }
         self.meta_store.write(plan.changes.clone()).await?;
@@ -295,7 +292,7 @@ impl Movement {
     /// Returns the members' liveness, and whether it has been stable long enough to plan on.
     fn observe(&self, view: &MetaView, status: &GroupStatus) -> (Liveness, bool) {
         let (now, heard) = (Instant::now(), responsive_members(status));
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         let is_alive = |node: &NodeId| heard.contains(node) || self.directory.is_alive(*node);
         let alive: BTreeSet<NodeId> = view.members.keys().copied().filter(is_alive).collect();
         let live = self.directory.live();

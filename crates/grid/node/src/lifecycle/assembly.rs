@@ -44,8 +44,9 @@ use keystead_storage::disk::DirLock;
 use keystead_storage::log::{Recovery, SharedLog};
 use keystead_transactions::Links;
 use keystead_transactions::snapshots::Snapshots;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -39,7 +39,8 @@ use keystead_partition::compute::Registry;
 use keystead_runtime::{Kinds, Runtime, SavepointSettings};
 use keystead_storage::disk::DirLock;
 use keystead_storage::log::{Recovery, SharedLog};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -163,7 +164,7 @@ impl Node {
     }
 
     pub(crate) fn keep(&self, task: clock::JoinHandle<()>) {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        self.tasks.lock().push(task);
     }
 
     fn serve(&self, listener: Box<dyn Listener>, routes: Routes) {
@@ -263,7 +264,7 @@ impl Node {
     }
 
     async fn stop(&self) {
-        let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *self.tasks.lock());
         // The first task is the server. It is not aborted: it exits after finishing its in-flight requests.
         let mut tasks = tasks.into_iter();
         let server = tasks.next();
@@ -277,7 +278,7 @@ impl Node {
         }
         self.access.flush_audit_log().await;
         self.log.shutdown().await;
-        self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.lock.lock().take();
     }
 
     /// A group's voters according to the local replica; empty if there is no local replica.

@@ -3,7 +3,6 @@
 //! Each database has one watch, which resumes through failovers. Whenever a change may have been missed, the clients
 //! are told to empty their caches.
 
-use super::dispatch::lock;
 use super::{DEADLINE, Peers};
 use futures::StreamExt;
 use keystead_base::clock;
@@ -30,7 +29,7 @@ impl Peers {
 
     /// Starts the watches that are needed and missing. Returns, for all, whether they are live.
     pub(super) fn start_watches(self: &Arc<Self>) -> Vec<watch::Receiver<bool>> {
-        let mut followed = lock(&self.followed);
+        let mut followed = self.followed.lock();
         for database in if self.hub.needs_changes() { self.databases() } else { Vec::new() } {
             followed.entry(database).or_insert_with(|| {
                 let (sender, is_live) = watch::channel(false);
@@ -55,7 +54,7 @@ impl Peers {
 
     /// Decides under the lock, so that [`Peers::start_watches`] never counts on a watch that ends.
     fn keeps_following(&self, database: u8) -> bool {
-        let mut followed = lock(&self.followed);
+        let mut followed = self.followed.lock();
         let is_needed = self.hub.needs_changes() && self.has_database(database);
         if !is_needed {
             followed.remove(&database);

@@ -19,8 +19,9 @@ use keystead_partition::executor::redis::error_text;
 use keystead_partition::redis_value;
 use keystead_resp::reply::Reply;
 use keystead_resp::unit::{Answer, Effect, Repeated, Unit, VERSION};
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -29,10 +30,6 @@ const BATCH_UNITS: usize = 2048;
 const BATCH_BYTES: usize = 512 << 10;
 /// Bytes of replies that one connection may have gathered. Beyond that, it is closed.
 const MAX_ROUND_BYTES: usize = 256 << 20;
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Collects the answers that one connection is waiting for.
 #[derive(Default)]
@@ -50,7 +47,7 @@ struct Gathered {
 
 impl Round {
     fn deliver(&self, index: usize, answer: Answer) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.bytes += answer.reply.len();
         for effect in &answer.effects {
             if let Effect::Publish(args) = effect {
@@ -150,7 +147,7 @@ impl Server {
             Ok(table) => table,
             Err(error) => return Some(vec![Answer::error(error_text(&error)); units.len()]),
         };
-        *lock(&round.state) =
+        *round.state.lock() =
             Gathered { answers: vec![Answer::default(); units.len()], missing: units.len(), bytes: 0 };
         let (lanes, partitions) = (&table.all, table.partitions.len());
         let partition_of = |unit: &Unit| match in_order {
@@ -178,7 +175,7 @@ impl Server {
             let Some((_, at, first)) = units.find(|(_, at, unit)| !is_answered(*at, unit)) else {
                 continue;
             };
-            let mut lane = lock(&lanes[partition].lanes[usize::from(database)][usize::from(writes)]);
+            let mut lane = lanes[partition].lanes[usize::from(database)][usize::from(writes)].lock();
             lane.queue.push_back((first, round.clone(), at));
             lane.queue.extend(units.map(|(_, at, unit)| (unit, round.clone(), at)));
             if !std::mem::replace(&mut lane.is_active, true) {
@@ -186,10 +183,10 @@ impl Server {
             }
         }
         drop(is_answered);
-        while lock(&round.state).missing > 0 {
+        while round.state.lock().missing > 0 {
             round.complete.notified().await;
         }
-        let Gathered { answers, bytes, .. } = std::mem::take(&mut *lock(&round.state));
+        let Gathered { answers, bytes, .. } = std::mem::take(&mut *round.state.lock());
         (bytes <= MAX_ROUND_BYTES).then_some(answers)
     }
 
@@ -208,7 +205,7 @@ impl Server {
             tokio::task::yield_now().await;
             let mut encoded = vec![VERSION];
             let (count, number, first) = {
-                let mut lane = lock(lane);
+                let mut lane = lane.lock();
                 if lane.queue.is_empty() {
                     lane.is_active = false;
                     lane.queue.shrink_to(64);
@@ -242,14 +239,14 @@ impl Server {
             if database != 0 && Box::pin(self.awaits_map(&outcome, database, &mut missing_since)).await {
                 continue;
             }
-            let mut lane = lock(lane);
+            let mut lane = lane.lock();
             match outcome {
                 // The leader may have answered only the first units. The others stay queued.
                 Ok(answers) => {
                     let deferred = lane.settle(count, answers);
                     if !deferred.is_empty() {
                         let mut second =
-                            lock(&all[partitions + 1 + partition].lanes[usize::from(database)][usize::from(writes)]);
+                            all[partitions + 1 + partition].lanes[usize::from(database)][usize::from(writes)].lock();
                         second.queue.extend(deferred);
                         if !std::mem::replace(&mut second.is_active, true) {
                             self.start_draining(&table, partitions + 1 + partition, database, writes);

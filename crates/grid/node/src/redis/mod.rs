@@ -13,14 +13,15 @@ pub use dispatch::decode_answers;
 pub(crate) use peers::Peers;
 
 use super::{GridService, Node};
-use dispatch::{LaneTable, lock};
+use dispatch::LaneTable;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::Backoff;
 use keystead_base::types::{MapSpec, redis};
 use keystead_net::{Listener, Lobby, next_connection};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
@@ -97,9 +98,9 @@ impl Server {
 
     /// Reads the settings, unless that takes long or has just been done.
     async fn refresh(&self) {
-        if lock(&self.refreshed).is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
+        if self.refreshed.lock().is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
             let _ = clock::timeout(CHECK_EVERY, self.refresh_notifications()).await;
-            *lock(&self.refreshed) = Some(Instant::now());
+            *self.refreshed.lock() = Some(Instant::now());
         }
     }
 
@@ -126,7 +127,7 @@ impl Server {
             return Err(name_is_taken(&redis::map_of(database)));
         }
         let random = &*self.node.hosting.parts.ports.random;
-        let (view, mut lanes) = (self.node.directory.view(), lock(&self.lanes));
+        let (view, mut lanes) = (self.node.directory.view(), self.lanes.lock());
         // A connection waits for its units before it sends more, so it can change to other lanes between rounds.
         lanes.take_if(|lanes| lanes.generation < view.generation());
         Ok(lanes.get_or_insert_with(|| Arc::new(LaneTable::new(&view, random))).clone())

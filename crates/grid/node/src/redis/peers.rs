@@ -1,7 +1,6 @@
 //! What peers ask each other for their Redis clients: messages and scripts, the listeners' addresses, and changes to
 //! the keys of blocked commands. Every peer answers, with or without a listener.
 
-use super::dispatch::lock;
 use super::turns::Turns;
 use crate::cluster::wire::{self, kind};
 use crate::replicas::hosting::Hosting;
@@ -17,10 +16,11 @@ use keystead_partition::rows;
 use keystead_resp::hub::{Found, Hub, Query};
 use keystead_resp::session::{Peer, Topology};
 use keystead_resp::slot_of;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -160,7 +160,7 @@ impl Peers {
             addresses.extend((!peers.is_empty()).then(|| (node, format!("{host}:{port}"))));
             peers.push(Peer { id: node.0, host, port });
         }
-        *lock(&self.addresses) = addresses;
+        *self.addresses.lock() = addresses;
         let mut ranges: Vec<(u16, u16, usize)> = Vec::new();
         for range in view.ranges().iter() {
             let (slots, owner) = (range.slots().numbers(), owners.get(&range.id.0).copied().unwrap_or(0));
@@ -176,7 +176,7 @@ impl Peers {
 
     pub(super) fn leader_elsewhere(&self, slot: u16) -> Option<String> {
         let leader = self.router.leader_of(self.group_of(slot)?)?;
-        lock(&self.addresses).get(&leader).filter(|_| self.router.directory().is_alive(leader)).cloned()
+        self.addresses.lock().get(&leader).filter(|_| self.router.directory().is_alive(leader)).cloned()
     }
 
     /// Waits until a key may have been written after `revision`. If the leader cannot say, or after a while, the

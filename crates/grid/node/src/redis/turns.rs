@@ -3,11 +3,11 @@
 //! Those that wait for the same keys form a queue, of which only the head watches the keys. The heads of queues with
 //! overlapping keys watch concurrently, so a head that wakes lets the older heads retry their commands first.
 
-use super::dispatch::lock;
 use bytes::Bytes;
 use keystead_base::clock;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -75,7 +75,7 @@ impl Turns {
     pub(super) fn join<'a>(&self, kind: Kind, keys: impl Iterator<Item = &'a Bytes>) -> Turn {
         // Copies, since a slice would keep the connection's input alive.
         let name = Arc::new((kind, keys.map(|key| Bytes::copy_from_slice(key)).collect()));
-        let (mut state, waiter) = (lock(&self.0), Waiter::default());
+        let (mut state, waiter) = (self.0.lock(), Waiter::default());
         let arrival = state.tick();
         state.waiters.insert((name.clone(), arrival), waiter.clone());
         state.promote(&name);
@@ -111,10 +111,10 @@ impl Turn {
         let tick = tokio::select! {
             biased;
             tick = asked => tick,
-            _ = written => lock(&self.state).tick(),
+            _ = written => self.state.lock().tick(),
         };
         let _ = clock::timeout(YIELD_FOR, self.give_way(tick)).await;
-        self.began = lock(&self.state).ticks;
+        self.began = self.state.lock().ticks;
     }
 
     /// Waits until the older heads that share a key, and the older waiters that succeed them, have tried since a tick.
@@ -126,7 +126,7 @@ impl Turn {
     }
 
     fn untried_head(&self, tick: u64) -> Option<Waiter> {
-        let (state, (kind, keys)) = (lock(&self.state), &*self.name);
+        let (state, (kind, keys)) = (self.state.lock(), &*self.name);
         let older =
             |key: &Bytes| state.heads.range((kind.clone(), key.clone(), 0)..(kind.clone(), key.clone(), self.arrival));
         keys.iter().flat_map(older).map(|(_, head)| head).find(|head| head.borrow().tried < tick).cloned()
@@ -135,7 +135,7 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let (mut state, (kind, keys)) = (lock(&self.state), &*self.name);
+        let (mut state, (kind, keys)) = (self.state.lock(), &*self.name);
         keys.iter().for_each(|key| drop(state.heads.remove(&(kind.clone(), key.clone(), self.arrival))));
         state.waiters.remove(&(self.name.clone(), self.arrival));
         state.promote(&self.name);

@@ -3,8 +3,9 @@
 
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::GroupId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 /// Upper limit on concurrency, whatever the settings say.
@@ -41,7 +42,7 @@ impl Changes {
     /// # Errors
     /// `ShuttingDown` after [`Changes::end`].
     pub(crate) async fn begin(&self, group: GroupId) -> Result<Change<'_>> {
-        let one = self.groups.lock().unwrap_or_else(PoisonError::into_inner).entry(group).or_default().clone();
+        let one = self.groups.lock().entry(group).or_default().clone();
         let one = one.lock_owned().await;
         let ended = |_| Error::new(Code::ShuttingDown, "the peer is shutting down");
         Ok(Change { _group: one, _permit: self.permits.acquire().await.map_err(ended)? })

@@ -17,8 +17,9 @@ use keystead_partition::MapDirectory;
 use keystead_partition::compute::{MAX_TEXT, Registry, cut};
 use keystead_partition::operations::jobs as rules;
 use keystead_partition::rows;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -65,18 +66,14 @@ impl Jobs {
         })
     }
 
-    fn running(&self) -> MutexGuard<'_, BTreeMap<JobId, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The number of jobs running on this peer.
     pub fn count(&self) -> usize {
-        self.running().len()
+        self.running.lock().len()
     }
 
     /// Cancels all local attempts because the peer is shutting down.
     pub fn stop(&self) {
-        self.running().values().for_each(|job| job.cancellation.cancel());
+        self.running.lock().values().for_each(|job| job.cancellation.cancel());
     }
 
     /// Triggers a poll because a job's row has changed.
@@ -90,7 +87,7 @@ impl Jobs {
             // Notified or timed out, the rows determine the work.
             let _ = clock::timeout(PERIOD, self.changed.notified()).await;
             // A leader with jobs never parks, but a former leader may park while an attempt is still running.
-            let running: BTreeSet<GroupId> = self.running().values().map(|job| job.group).collect();
+            let running: BTreeSet<GroupId> = self.running.lock().values().map(|job| job.group).collect();
             let parked = running.into_iter().filter_map(|group| Some((group, self.hosting.get(group)?)));
             let parked: Vec<_> = parked.filter(|(_, hosted)| hosted.group.is_parked()).collect();
             for (group, hosted) in self.hosting.awake().into_iter().chain(parked) {
@@ -105,7 +102,7 @@ impl Jobs {
 
     fn poll_group(&self, group: GroupId, hosted: &Arc<Hosted>) {
         if !self.leads(group) {
-            let running = self.running();
+            let running = self.running.lock();
             running.values().filter(|job| job.group == group).for_each(|job| job.cancellation.cancel());
             return;
         }
@@ -152,7 +149,7 @@ impl Jobs {
     /// Persists the wait reasons of jobs, one at a time. Failures are retried at the next poll.
     fn write_wait_reasons(&self, group: GroupId, waiting: Vec<(JobId, JobStep)>) {
         let writing_reasons = move |jobs: &Jobs, begins: bool| {
-            let mut writing_reasons = jobs.writing_reasons.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut writing_reasons = jobs.writing_reasons.lock();
             if begins { writing_reasons.insert(group) } else { writing_reasons.remove(&group) }
         };
         let Some(jobs) = self.myself.upgrade().filter(|jobs| writing_reasons(jobs, true)) else { return };
@@ -168,7 +165,7 @@ impl Jobs {
 
     /// Starts a job, or forwards a cancellation to its running attempt.
     fn start_or_cancel(&self, group: GroupId, job: JobInfo) {
-        let mut running = self.running();
+        let mut running = self.running.lock();
         if let Some(known) = running.get(&job.id) {
             if job.cancelling {
                 known.cancellation.cancel();
@@ -182,7 +179,7 @@ impl Jobs {
         clock::spawn(async move {
             let id = job.id;
             let is_answered = job_run::attempt(&jobs, Attempt { group, job, cancellation }).await;
-            jobs.running().remove(&id);
+            jobs.running.lock().remove(&id);
             // A refusal such as a full disk's comes at once, so polling now would be a busy loop.
             if is_answered {
                 jobs.request_poll();

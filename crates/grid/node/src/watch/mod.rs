@@ -32,8 +32,9 @@ use keystead_base::types::{
 use keystead_meta::MetaView;
 use keystead_partition::{FeedLimits, WatchTarget, check_key};
 use lineage::Positions;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use stream::Watcher;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -10,7 +10,7 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::types::{MapId, NodeId, PartitionId, Position, WatchKeys};
 use keystead_meta::MetaView;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often the mark is renewed. A replica that is new or has restarted goes unmarked for about this long.
@@ -27,7 +27,7 @@ impl Watching {
     pub(super) fn retain_history(self: &Arc<Self>, map: MapId, partitions: impl Iterator<Item = PartitionId>) {
         let (now, view) = (Instant::now(), self.directory.view());
         let mut by_node: BTreeMap<NodeId, Vec<(PartitionId, Position)>> = BTreeMap::new();
-        let mut renew_at = self.renew_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut renew_at = self.renew_at.lock();
         for partition in partitions.flat_map(|id| with_successors(&view, id)) {
             if renew_at.get(&partition).is_some_and(|at| now < *at) {
                 continue;

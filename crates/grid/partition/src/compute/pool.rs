@@ -12,8 +12,9 @@ use super::runner::RunnerConfig;
 use crate::{SlotView, TaskCall, TaskOutcome};
 use keystead_base::clock::{Instant, ThreadKind, Threads};
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -65,23 +66,19 @@ impl Turn {
         Turn { view, calls, first, earlier, state: Mutex::new(progress) }
     }
 
-    fn state(&self) -> MutexGuard<'_, Progress> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The outcomes so far. The turn's thread adds none after an overrun.
     pub(super) fn take_outcomes(&self) -> Vec<TaskOutcome> {
-        std::mem::take(&mut self.state().outcomes)
+        std::mem::take(&mut self.state.lock().outcomes)
     }
 
     pub(super) fn abandon(&self) {
-        self.state().abandoned = true;
+        self.state.lock().abandoned = true;
     }
 
     /// Checks for an overrun. To detect one promptly, the caller must check at least every `at_most`, the shortest
     /// deadline in the turn.
     pub(super) fn check_deadline(&self, pool: &Pool, at_most: Duration) -> DeadlineCheck {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some((index, since)) = state.running else { return DeadlineCheck::Wait(at_most) };
         let deadline = self.calls.get(index).map_or(at_most, |call| call.deadline);
         let spent = since.elapsed();
@@ -95,7 +92,7 @@ impl Turn {
 
     /// Makes the running call the last, if it has taken this long and may be detached. Returns the outcomes before it.
     pub(super) fn detach(&self, pool: &Pool, after: Duration, may_detach: &[bool]) -> Option<Vec<TaskOutcome>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let (index, since) = state.running?;
         if may_detach.get(index) != Some(&true) || since.elapsed() < after || !pool.count_detached() {
             return None;
@@ -106,7 +103,7 @@ impl Turn {
 
     /// Starts a call, unless the turn was abandoned.
     fn begin(&self, index: usize) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.abandoned {
             return false;
         }
@@ -116,7 +113,7 @@ impl Turn {
 
     /// Publishes a call's outcome. Returns false if the call has overrun.
     fn end(&self, outcome: TaskOutcome) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.role == Role::Stuck {
             return false;
         }
@@ -139,7 +136,7 @@ impl Turn {
                 break;
             }
         }
-        self.state().role
+        self.state.lock().role
     }
 }
 
@@ -189,19 +186,15 @@ impl Pool {
         Arc::new(Pool { env, threads, state: Mutex::default(), work: Condvar::new() })
     }
 
-    fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn stuck(&self) -> usize {
-        self.state().stuck
+        self.state.lock().stuck
     }
 
     /// Queues a turn. The receiver closes when the turn will produce no more outcomes.
     pub(super) fn submit(self: &Arc<Self>, turn: Arc<Turn>) -> Result<oneshot::Receiver<()>> {
         let (sender, receiver) = oneshot::channel();
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.closed {
                 return Err(Error::new(Code::ShuttingDown, "the peer is shutting down"));
             }
@@ -222,7 +215,7 @@ impl Pool {
     /// Starts a thread if work waits for one and the pool is not full.
     pub(super) fn fill_up(self: &Arc<Self>) {
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let enough = state.idle >= state.queue.len() || state.live >= self.env.config.threads.max(1);
             if enough || state.closed {
                 return;
@@ -234,14 +227,14 @@ impl Pool {
     }
 
     fn count_stuck(&self, former: Role) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         *state.count_of(former) -= 1;
         state.stuck += 1;
     }
 
     /// Returns false at the limit.
     fn count_detached(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let has_room = state.detached < MAX_DETACHED;
         if has_room {
             (state.live, state.detached) = (state.live - 1, state.detached + 1);
@@ -251,7 +244,7 @@ impl Pool {
 
     /// Waits for the next turn; `None` if the thread must exit.
     fn next(&self) -> Option<Job> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         loop {
             if state.closed {
                 return None;
@@ -260,7 +253,7 @@ impl Pool {
                 return Some(job);
             }
             state.idle += 1;
-            state = self.work.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.work.wait(&mut state);
             state.idle -= 1;
         }
     }
@@ -268,7 +261,7 @@ impl Pool {
     /// Stops all threads that are not stuck. Queued turns get no outcome.
     pub(super) fn close(&self) {
         let queue = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.closed = true;
             std::mem::take(&mut state.queue)
         };
@@ -296,7 +289,7 @@ impl WorkerPermit {
 impl Drop for WorkerPermit {
     fn drop(&mut self) {
         let orphaned = {
-            let mut state = self.pool.state();
+            let mut state = self.pool.state.lock();
             *state.count_of(self.role) -= 1;
             if self.role != Role::Worker {
                 return;

@@ -1,8 +1,8 @@
 //! A bounded set of cancelled task ids; the oldest are evicted. The executor checks it before it runs a task and again
 //! before it commits the task's writes.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
 /// Cancellations that are remembered.
@@ -22,13 +22,9 @@ pub struct Cancelled {
 }
 
 impl Cancelled {
-    fn ids(&self) -> MutexGuard<'_, Ids> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records a cancellation. Id 0 is ignored.
     pub fn insert(&self, id: u64) {
-        let mut ids = self.ids();
+        let mut ids = self.ids.lock();
         if id == 0 || !ids.known.insert(id) {
             return;
         }
@@ -44,7 +40,7 @@ impl Cancelled {
 
     /// Whether a task was cancelled.
     pub fn contains(&self, id: u64) -> bool {
-        id != 0 && self.ids().known.contains(&id)
+        id != 0 && self.ids.lock().known.contains(&id)
     }
 
     /// Cancellations so far.

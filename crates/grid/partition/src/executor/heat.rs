@@ -7,8 +7,8 @@ use keystead_base::clock::Instant;
 use keystead_base::types::HotKey;
 use keystead_base::types::footprint::{Access, Footprint, Keys};
 use keystead_util::mix;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -74,7 +74,7 @@ impl Heat {
 
     /// The share of time spent in turns, in percent, between the last two readings that were a second or more apart.
     pub(crate) fn busy_percent(&self, now: Instant) -> u32 {
-        let (total, mut last) = (self.busy_us.load(Relaxed), self.busy.lock().unwrap_or_else(PoisonError::into_inner));
+        let (total, mut last) = (self.busy_us.load(Relaxed), self.busy.lock());
         let (at, before, percent) = last.get_or_insert((now, total, 0));
         let span = now.saturating_duration_since(*at);
         if span >= Duration::from_secs(1) {
@@ -85,7 +85,7 @@ impl Heat {
     }
 
     fn sample(&self, now: Instant, number: u64, drawn: u64, footprint: Footprint<'_>) {
-        let mut spans = self.spans.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spans = self.spans.lock();
         let refused = self.refused.load(Relaxed);
         let span = spans.at(now, number, refused);
         span.samples += 1;
@@ -97,7 +97,7 @@ impl Heat {
     /// The load up to `now`.
     pub fn read(&self, now: Instant) -> HeatReading {
         let (commands, refused) = (self.commands.load(Relaxed), self.refused.load(Relaxed));
-        let mut spans = self.spans.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spans = self.spans.lock();
         spans.at(now, commands, refused);
         let (Some(first), all) = (spans.first(), spans.all()) else { return HeatReading::default() };
         let seconds = now.saturating_duration_since(first.began).as_secs_f64().max(1.0);
@@ -267,7 +267,7 @@ mod tests {
         // A lower bound, apart from sampling noise, because the error is subtracted.
         assert!((18..=28).contains(&reading.keys[0].percent), "{reading:?}");
         assert!(reading.keys.iter().skip(2).all(|key| key.percent <= 3), "{reading:?}");
-        let spans = heat.spans.lock().expect("lock");
+        let spans = heat.spans.lock();
         assert!(spans.all().iter().all(|span| span.kept.len() <= TRACKED_KEYS));
     }
 

@@ -14,9 +14,10 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, MapDescriptor, MapId, SLOTS, Slot, StoredValue};
 use keystead_storage::lsm::Limit;
 use keystead_transactions::Links;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Finds maps by name: the local copy of the meta group.
@@ -126,7 +127,7 @@ impl View {
     /// Sets the view's time.
     pub fn set_now(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
-        self.hidden().clear();
+        self.hidden.lock().clear();
     }
 
     /// A copy at another time, whose reads leave nothing for the executor to delete.
@@ -134,20 +135,16 @@ impl View {
         View { now_ms, hidden: Arc::default(), ..self.clone() }
     }
 
-    fn hidden(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
-        self.hidden.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the expired rows hidden since the last call.
     pub fn take_hidden(&self) -> BTreeSet<Bytes> {
-        std::mem::take(&mut *self.hidden())
+        std::mem::take(&mut *self.hidden.lock())
     }
 
     /// Whether a row with this expiry time must be hidden; records it if so.
     pub(crate) fn hides(&self, row: &[u8], expires_ms: u64) -> bool {
         let expired = is_expired(expires_ms, self.now_ms);
         if expired {
-            let mut hidden = self.hidden();
+            let mut hidden = self.hidden.lock();
             if hidden.len() < HIDDEN_ROWS {
                 hidden.insert(Bytes::copy_from_slice(row));
             }

@@ -5,8 +5,9 @@
 use super::replica::ReplicaState;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// A capture that holds more fails, so that a slow store cannot exhaust the peer's memory.
 const MAX_BYTES: usize = 64 << 20;
@@ -40,7 +41,7 @@ impl Captures {
 
     pub(super) fn hold_up_writes(&self) -> bool {
         self.0.iter().filter_map(|(recorded, _)| recorded.upgrade()).any(|recorded| {
-            let recorded = recorded.lock().unwrap_or_else(PoisonError::into_inner);
+            let recorded = recorded.lock();
             recorded.holds_up_above.is_some_and(|most| recorded.bytes > most)
         })
     }
@@ -49,7 +50,7 @@ impl Captures {
         let cost = |value: Option<&[u8]>| ROW_COST + row.len() + value.map_or(0, <[u8]>::len);
         self.0.retain(|(recorded, is_wanted)| {
             let Some(recorded) = recorded.upgrade() else { return false };
-            let mut recorded = recorded.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut recorded = recorded.lock();
             if is_wanted(row) {
                 let before = recorded.changes.insert(Bytes::copy_from_slice(row), value.map(Bytes::copy_from_slice));
                 recorded.bytes = recorded.bytes + cost(value) - before.map_or(0, |before| cost(before.as_deref()));
@@ -74,7 +75,7 @@ impl Capture {
 
     /// For a move to disk: slows the replica's writes while more than this many bytes of changes wait.
     pub(super) fn hold_up_writes_above(&self, bytes: usize) {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner).holds_up_above = Some(bytes);
+        self.recorded.lock().holds_up_above = Some(bytes);
     }
 
     /// The changes since the last call that returned any, if they take at least `min_bytes`. They end between two log
@@ -90,7 +91,7 @@ impl Capture {
             return Err(Error::new(Code::Overloaded, "the partition changes faster than the store takes its backup")
                 .remedy("use a faster store, or take the backup under less load"));
         }
-        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = self.recorded.lock();
         if recorded.bytes < min_bytes {
             return Ok(Changes::new());
         }

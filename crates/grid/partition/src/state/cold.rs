@@ -13,9 +13,10 @@ use crate::rows;
 use bytes::Bytes;
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
 /// Rows whose values are in RAM, and stay there until this is dropped.
 pub struct Pinned {
@@ -74,11 +75,11 @@ impl State {
 impl ReplicaState {
     /// Held while values are loaded, to exclude a snapshot install.
     fn loading(&self) -> RwLockReadGuard<'_, ()> {
-        self.installing.read().unwrap_or_else(PoisonError::into_inner)
+        self.installing.read()
     }
 
     pub(crate) fn replacing(&self) -> RwLockWriteGuard<'_, ()> {
-        self.installing.write().unwrap_or_else(PoisonError::into_inner)
+        self.installing.write()
     }
 
     /// Whether any of the rows is cold and must be loaded before a non-blocking thread reads it.

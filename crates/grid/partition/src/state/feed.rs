@@ -20,9 +20,10 @@ use crate::rows::PartitionRow;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use keystead_base::clock::Instant;
 use keystead_base::types::{HybridTime, RemovalCause};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -152,7 +153,7 @@ impl FeedPool {
             head: watch::Sender::new(0),
         });
         self.count.fetch_add(1, Ordering::Relaxed);
-        let mut feeds = self.feeds();
+        let mut feeds = self.feeds.lock();
         feeds.retain(|feed| feed.strong_count() > 0);
         feeds.push(Arc::downgrade(&feed));
         feed
@@ -168,14 +169,10 @@ impl FeedPool {
         UNWATCHED_BYTES.max(self.limits.per_node / 32) / self.count.load(Ordering::Relaxed).max(1)
     }
 
-    fn feeds(&self) -> MutexGuard<'_, Vec<Weak<Feed>>> {
-        self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Evicts from the largest feeds until the node's bound is met. The caller must not hold a feed's lock.
     fn trim(&self) {
         while self.bytes() > self.limits.per_node {
-            let feeds: Vec<Arc<Feed>> = self.feeds().iter().filter_map(Weak::upgrade).collect();
+            let feeds: Vec<Arc<Feed>> = self.feeds.lock().iter().filter_map(Weak::upgrade).collect();
             let largest = feeds.iter().max_by_key(|feed| feed.bytes.load(Ordering::Relaxed));
             if !largest.is_some_and(|feed| feed.drop_oldest()) {
                 return;
@@ -185,10 +182,6 @@ impl FeedPool {
 }
 
 impl Feed {
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn account(&self, more: usize, less: usize) {
         self.bytes.fetch_add(more, Ordering::Relaxed);
         self.bytes.fetch_sub(less, Ordering::Relaxed);
@@ -199,7 +192,7 @@ impl Feed {
 
     /// Clears the feed after rows were loaded from a checkpoint or snapshot whose newest revision is `revision`.
     pub fn reset(&self, revision: u64) {
-        let mut history = self.history();
+        let mut history = self.history.lock();
         self.account(0, history.blocks.iter().map(Block::cost).sum());
         let head = history.head.max(revision);
         *history = History { blocks: VecDeque::new(), floor: revision, head, fresh: true, ..*history };
@@ -210,7 +203,7 @@ impl Feed {
     /// Appends an applied batch. Called under the state lock, so a reader that sees the new head also sees its rows.
     pub fn append(&self, batch: &Batch) {
         let Some(block) = block_of(batch) else { return };
-        let mut history = self.history();
+        let mut history = self.history.lock();
         if let Some((first, block)) = block.changes {
             if std::mem::take(&mut history.fresh) {
                 history.floor = history.floor.min(first.saturating_sub(1));
@@ -240,12 +233,12 @@ impl Feed {
     }
 
     fn drop_oldest(&self) -> bool {
-        self.drop_from(&mut self.history())
+        self.drop_from(&mut self.history.lock())
     }
 
     /// Keeps the full history for the next ten minutes, so that a watch can resume here.
     pub fn mark_watched(&self) {
-        self.history().watched_until = Some(Instant::now() + WATCHED_FOR);
+        self.history.lock().watched_until = Some(Instant::now() + WATCHED_FOR);
     }
 
     /// Whether any reader is waiting for changes.
@@ -297,7 +290,7 @@ impl Feed {
 
     /// Returns about [`READ_BYTES`] of blocks after a revision, the newest revision, and whether no blocks remain.
     fn blocks_after(&self, after: u64) -> std::result::Result<(Vec<Block>, u64, bool), Compacted> {
-        let history = self.history();
+        let history = self.history.lock();
         if after < history.floor {
             return Err(Compacted(history.floor));
         }
@@ -315,7 +308,7 @@ impl Feed {
 
     /// Returns the floor, the newest revision and the size in bytes.
     pub fn extent(&self) -> (u64, u64, usize) {
-        let history = self.history();
+        let history = self.history.lock();
         (history.floor, history.head, self.bytes.load(Ordering::Relaxed))
     }
 }

@@ -11,10 +11,11 @@ use keystead_base::flow::BackgroundThrottle;
 use keystead_storage::backend::ReplicaKey;
 use keystead_storage::lsm::Store;
 use keystead_util::PROCESS_MEMORY;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
@@ -327,17 +328,13 @@ impl Memory {
         self.wanted.notified().await;
     }
 
-    fn registry(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Weak<ReplicaState>>> {
-        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn register(&self, key: ReplicaKey, state: &Arc<ReplicaState>) {
-        self.registry().insert(key, Arc::downgrade(state));
+        self.replicas.lock().insert(key, Arc::downgrade(state));
     }
 
     /// The registered replicas, in key order.
     pub fn replicas(&self) -> Vec<Arc<ReplicaState>> {
-        let mut all = self.registry();
+        let mut all = self.replicas.lock();
         all.retain(|_, state| state.strong_count() > 0);
         all.values().filter_map(Weak::upgrade).collect()
     }

@@ -19,8 +19,9 @@ use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{GroupId, MapId};
 use keystead_raft::{Committed, LogId, Outcome, StoredMembership};
 use keystead_storage::backend::{ReplicaKey, StateBackend};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 /// Other tasks get their turn after an entry with this many rows of pipelines.
@@ -62,7 +63,7 @@ pub struct ReplicaState {
 
 impl Drop for ReplicaState {
     fn drop(&mut self) {
-        let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.get_mut();
         let (held, dirty) = std::mem::take(&mut state.reported);
         self.memory.account(held, 0);
         self.memory.account_dirty(dirty, 0);
@@ -156,15 +157,15 @@ impl ReplicaState {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     pub(crate) fn last_checkpoint(&self) -> MutexGuard<'_, Option<Position>> {
-        self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checkpoint.lock()
     }
 
     /// Attaches the change feed. Call it once, before the group starts.

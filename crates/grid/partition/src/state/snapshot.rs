@@ -9,9 +9,10 @@ use keystead_raft::{
     Chunk, Committed, LogId, Machine, Outcome, SnapshotChunks, SnapshotMeta, SnapshotSource, StoredMembership,
 };
 use keystead_storage::backend::{PackedRows, ROW_HEAD, put_row};
+use parking_lot::{Mutex, MutexGuard};
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Rows of a chunk: version (1) | count (4) | the rows ([`PackedRows`]). Little-endian.
@@ -160,8 +161,8 @@ const HOLD_AFTER: Duration = Duration::from_secs(30);
 pub(crate) struct Holds(Mutex<Vec<(u64, Option<Instant>)>>);
 
 impl Holds {
-    fn all(&self) -> std::sync::MutexGuard<'_, Vec<(u64, Option<Instant>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> MutexGuard<'_, Vec<(u64, Option<Instant>)>> {
+        self.0.lock()
     }
 
     fn begin(&self, index: u64) {

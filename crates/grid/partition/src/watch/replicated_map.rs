@@ -7,10 +7,11 @@ use crate::state::memory::Memory;
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{MapId, StoredValue, WatchEvent, WatchKind, WatchMessage};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 /// Approximate memory per entry, excluding key and value.
@@ -114,17 +115,9 @@ impl MapCopy {
         self.id
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Content> {
-        self.content.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Content> {
-        self.content.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Starts a reload. Reads use the current entries until it completes.
     pub fn begin(&self) {
-        let mut content = self.write();
+        let mut content = self.content.write();
         content.filling = Some(Default::default());
         self.pool.account(&mut content);
     }
@@ -135,7 +128,7 @@ impl MapCopy {
     /// `ReplicatedFull`: the copy was discarded and must be reloaded.
     pub fn take(&self, message: WatchMessage) -> Result<()> {
         let revision = message.token.positions.keys().next().and_then(|only| message.token.revision(*only));
-        let mut content = self.write();
+        let mut content = self.content.write();
         for event in message.events {
             if event.kind == WatchKind::Reset {
                 content.filling = Some(Default::default());
@@ -186,7 +179,7 @@ impl MapCopy {
     /// # Errors
     /// `NoLocalCopy` until the first load completes; `ReplicatedFull` if the copy was discarded.
     pub fn get(&self, key: &[u8]) -> Result<(Option<StoredValue>, u64)> {
-        let content = self.read();
+        let content = self.content.read();
         let revision = *self.revision.borrow();
         let revision = revision.ok_or_else(|| match &content.trouble {
             Some(trouble) => Error::new(Code::ReplicatedFull, trouble.clone()),
@@ -203,19 +196,19 @@ impl MapCopy {
 
     /// Why the copy was discarded; `None` once it is complete again.
     pub fn trouble(&self) -> Option<String> {
-        self.read().trouble.clone()
+        self.content.read().trouble.clone()
     }
 
     /// The number of entries and their approximate bytes of RAM.
     pub fn size(&self) -> (usize, usize) {
-        let content = self.read();
+        let content = self.content.read();
         (content.entries.len(), content.ram())
     }
 }
 
 impl Drop for MapCopy {
     fn drop(&mut self) {
-        let mut content = self.write();
+        let mut content = self.content.write();
         *content = Content { accounted: content.accounted, ..Content::default() };
         self.pool.account(&mut content);
     }
@@ -228,17 +221,17 @@ pub struct MapCopies(RwLock<BTreeMap<String, Arc<MapCopy>>>);
 impl MapCopies {
     /// A map's copy.
     pub fn get(&self, name: &str) -> Option<Arc<MapCopy>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.0.read().get(name).cloned()
     }
 
     /// Adds a copy.
     pub fn insert(&self, name: &str, copy: Arc<MapCopy>) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), copy);
+        self.0.write().insert(name.to_owned(), copy);
     }
 
     /// Removes a copy if its map id matches.
     pub fn remove(&self, name: &str, id: MapId) {
-        let mut copies = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut copies = self.0.write();
         if copies.get(name).is_some_and(|copy| copy.id == id) {
             copies.remove(name);
         }

@@ -37,7 +37,7 @@ fn nodes(votes: &[(ReplicaId, Vote)], dead: &[u64]) -> Arc<Nodes> {
 impl RaftTransport for Nodes {
     async fn call(&self, to: NodeId, _: Lane, _: GroupId, asked: u8, bytes: Bytes, _: Duration) -> Result<Bytes> {
         assert!([kind::CONFIRM, kind::HEAR].contains(&asked));
-        lock(&self.frames).push((to, (bytes.len() - 1) / QUESTION));
+        self.frames.lock().push((to, (bytes.len() - 1) / QUESTION));
         if self.dead.contains(&to) {
             return Err(Error::new(Code::PeerUnreachable, "dead"));
         }
@@ -100,19 +100,19 @@ async fn queries_made_during_a_request_share_the_next_frame() {
         clock::spawn(async move { confirmer.prove(G, 1, electorate(&[&[1, 2]]), Some(MINE())).await })
     };
     let first = ask();
-    while lock(&nodes.frames).is_empty() {
+    while nodes.frames.lock().is_empty() {
         tokio::task::yield_now().await;
     }
     let later: Vec<_> = (0..20).map(|_| ask()).collect();
-    while lock(&confirmer.pairs).pairs.get(&NodeId(2)).map_or(0, |pair| pair.waiting.len()) < 20 {
+    while confirmer.pairs.lock().pairs.get(&NodeId(2)).map_or(0, |pair| pair.waiting.len()) < 20 {
         tokio::task::yield_now().await;
     }
     nodes.gate.add_permits(2);
     for proof in std::iter::once(first).chain(later) {
         assert_eq!(proof.await.expect("runs").ok(), Some(5));
     }
-    assert_eq!(*lock(&nodes.frames), [(NodeId(2), 1), (NodeId(2), 20)], "no query joins a frame in flight");
-    while !lock(&confirmer.pairs).pairs.is_empty() {
+    assert_eq!(*nodes.frames.lock(), [(NodeId(2), 1), (NodeId(2), 20)], "no query joins a frame in flight");
+    while !confirmer.pairs.lock().pairs.is_empty() {
         tokio::task::yield_now().await;
     }
 }
@@ -128,13 +128,13 @@ async fn decided_queries_are_not_sent_to_a_slow_node() {
     for _ in 0..MAX_QUESTIONS + 10 {
         assert_eq!(confirmer.prove(G, 1, electorate(three), Some(MINE())).await.ok(), Some(5));
     }
-    let waiting = lock(&confirmer.pairs).pairs.get(&NodeId(3)).map_or(0, |pair| pair.waiting.len());
+    let waiting = confirmer.pairs.lock().pairs.get(&NodeId(3)).map_or(0, |pair| pair.waiting.len());
     assert!((1..=MAX_QUESTIONS).contains(&waiting), "{waiting} questions wait");
     nodes.gate.add_permits(1000);
-    while !lock(&confirmer.pairs).pairs.is_empty() {
+    while !confirmer.pairs.lock().pairs.is_empty() {
         clock::sleep(HEDGE).await;
     }
-    let asked: Vec<_> = lock(&nodes.frames).iter().filter(|(node, _)| *node == NodeId(3)).copied().collect();
+    let asked: Vec<_> = nodes.frames.lock().iter().filter(|(node, _)| *node == NodeId(3)).copied().collect();
     assert_eq!(asked, [(NodeId(3), 1)], "only the frame that was in flight");
 }
 
@@ -146,14 +146,14 @@ async fn no_more_are_asked_than_are_needed_and_silent_ones_last() {
     for _ in 0..10 {
         assert_eq!(confirmer.prove(G, 1, electorate(three), Some(MINE())).await.ok(), Some(5));
     }
-    assert_eq!(lock(&alive.frames).len(), 10);
+    assert_eq!(alive.frames.lock().len(), 10);
 
     let one_dead = nodes(&[(3, MINE())], &[2]);
     let confirmer = Confirmer::new(one_dead.clone());
     for _ in 0..10 {
         assert_eq!(confirmer.prove(G, 1, electorate(three), Some(MINE())).await.ok(), Some(5));
     }
-    let asked = lock(&one_dead.frames).iter().filter(|(node, _)| *node == NodeId(2)).count();
+    let asked = one_dead.frames.lock().iter().filter(|(node, _)| *node == NodeId(2)).count();
     assert_eq!(asked, 1, "it did not answer the first time");
 }
 

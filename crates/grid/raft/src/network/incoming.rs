@@ -12,9 +12,10 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
 use keystead_base::types::{GroupId, ReplicaId};
 use openraft::alias::SnapshotOf;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -143,18 +144,10 @@ impl IncomingSnapshots {
         self
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Reception>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Ended>> {
-        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Drops the received data of a group that is no longer hosted here.
     pub fn forget(&self, group: GroupId) {
-        self.groups().remove(&group);
-        self.ended().remove(&group);
+        self.groups.lock().remove(&group);
+        self.ended.lock().remove(&group);
     }
 
     /// Accepts a chunk. Duplicates are acknowledged and ignored.
@@ -173,7 +166,7 @@ impl IncomingSnapshots {
     /// Spools a chunk that does not fit in RAM.
     async fn write(&self, group: GroupId, replica: ReplicaId, part: &SnapshotPart, spool: Spool) -> Result<()> {
         let Some((dir, threads)) = self.spool.clone() else {
-            self.groups().remove(&group);
+            self.groups.lock().remove(&group);
             return Err(Error::new(Code::Overloaded, "unfinished snapshots fill max_held_bytes"));
         };
         let (piece, crc) = (part.body.clone(), part.crc);
@@ -185,7 +178,7 @@ impl IncomingSnapshots {
             Ok(stored)
         };
         let written = run_on(&threads, self.transfers.thread_kind(), write).await.and_then(|written| written);
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let same = groups.get_mut(&group).filter(|reception| reception.id == Id::of(replica, part));
         let Some(reception) = same else { return Err(start_again("it was dropped")) };
         match written {
@@ -200,7 +193,7 @@ impl IncomingSnapshots {
 
     /// Keeps a chunk in RAM, or returns the spool to write it to.
     fn place(&self, group: GroupId, replica: ReplicaId, part: &SnapshotPart) -> Result<Option<Spool>> {
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let id = Id::of(replica, part);
         if groups.get(&group).is_none_or(|reception| reception.id != id) {
             if part.sequence != 0 {
@@ -255,9 +248,9 @@ impl IncomingSnapshots {
     /// Handles the final message. Only its first delivery returns the complete snapshot.
     pub(super) fn end(&self, group: GroupId, replica: ReplicaId, part: SnapshotPart) -> Result<End> {
         let id = Id::of(replica, &part);
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let Some(reception) = groups.get(&group).filter(|reception| reception.id == id) else {
-            return match self.ended().get(&group).filter(|ended| ended.id == id) {
+            return match self.ended.lock().get(&group).filter(|ended| ended.id == id) {
                 // The sender was dropped without a result, so installation failed.
                 Some(ended) if ended.answer.borrow().is_none() && ended.answer.has_changed().is_err() => {
                     Err(start_again("it could not be installed"))
@@ -274,7 +267,7 @@ impl IncomingSnapshots {
             return Err(start_again("it was dropped"));
         };
         let (answer, answered) = watch::channel(None);
-        self.ended().insert(group, Ended { id, answer: answered.clone() });
+        self.ended.lock().insert(group, Ended { id, answer: answered.clone() });
         let held = pieces.held_bytes();
         self.installing.fetch_add(held, Relaxed);
         let snapshot = SnapshotData::Received { pieces, trailer: part.body };

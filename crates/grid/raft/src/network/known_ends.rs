@@ -17,8 +17,8 @@
 use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 use keystead_base::types::ReplicaId;
 use openraft::raft::{AppendError, AppendResult};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What a leader knows of a voter's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) struct KnownEnds(Mutex<BTreeMap<ReplicaId, (LeaderId, End)>>);
 
 impl KnownEnds {
     fn ends(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (LeaderId, End)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records the last log id from a granted vote. Ignored if entries were already sent, or if the vote is for an

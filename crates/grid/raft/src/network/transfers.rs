@@ -3,10 +3,11 @@
 
 use keystead_base::clock::{self, Instant, ThreadKind};
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -155,7 +156,7 @@ pub(super) struct ActiveTransfer {
 
 impl Drop for ActiveTransfer {
     fn drop(&mut self) {
-        let mut active = self.transfers.active();
+        let mut active = self.transfers.active.lock();
         if active.get(&self.key).is_some_and(|present| Arc::ptr_eq(present, &self.transfer)) {
             active.remove(&self.key);
         }
@@ -189,16 +190,8 @@ impl ActiveTransfer {
 }
 
 impl Transfers {
-    fn active(&self) -> MutexGuard<'_, BTreeMap<(GroupId, ReplicaId), Arc<Transfer>>> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn bucket(&self) -> MutexGuard<'_, Bucket> {
-        self.bucket.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take(&self, bytes: usize) -> Instant {
-        self.bucket().take(Instant::now(), bytes)
+        self.bucket.lock().take(Instant::now(), bytes)
     }
 
     /// Waits for the permits to send a snapshot of `bytes`. Returns `None` if it may proceed without them.
@@ -207,7 +200,7 @@ impl Transfers {
             return None;
         }
         let turns = {
-            let mut all = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.turns.lock();
             all.retain(|_, turns| Arc::strong_count(&turns.permits) > 1);
             all.entry(to).or_insert_with(NodePermits::new).clone()
         };
@@ -226,7 +219,7 @@ impl Transfers {
 
     /// Progress of each transfer to a node.
     fn progress(&self, to: NodeId) -> Vec<(GroupId, u64)> {
-        let active = self.active();
+        let active = self.active.lock();
         let there = active.iter().filter(|(_, transfer)| transfer.node == to);
         there.map(|((group, _), transfer)| (*group, transfer.bytes.load(Relaxed))).collect()
     }
@@ -235,7 +228,7 @@ impl Transfers {
     pub(super) fn begin(self: &Arc<Self>, group: GroupId, to: (ReplicaId, NodeId), of: u64) -> ActiveTransfer {
         let transfer = Transfer { node: to.1, bytes: AtomicU64::new(0), of: of.into(), since: Instant::now() };
         let (key, transfer) = ((group, to.0), Arc::new(transfer));
-        self.active().insert(key, transfer.clone());
+        self.active.lock().insert(key, transfer.clone());
         ActiveTransfer { transfers: self.clone(), key, transfer }
     }
 
@@ -244,7 +237,7 @@ impl Transfers {
         self.received.fetch_add(bytes as u64, Relaxed);
         let now = Instant::now();
         let until = {
-            let mut bucket = self.bucket();
+            let mut bucket = self.bucket.lock();
             let until = bucket.take(now, bytes);
             // Cap the debt at the maximum delay; otherwise this node's outgoing transfers would pay for it.
             bucket.paid = bucket.paid.min(now + MAX_RESPONSE_DELAY);
@@ -281,7 +274,7 @@ impl Transfers {
 
     /// Sets the combined send and receive rate in bytes per second; `None` is unlimited.
     pub fn set_rate(&self, rate: Option<u64>) {
-        let mut bucket = self.bucket();
+        let mut bucket = self.bucket.lock();
         if bucket.rate != rate {
             // Debt accrued at the old rate is discarded.
             *bucket = Bucket { rate, paid: bucket.paid.min(Instant::now()) };
@@ -305,12 +298,12 @@ impl Transfers {
     /// Whether a large, urgent transfer to this node is in progress.
     pub fn hurries_to(&self, node: NodeId) -> bool {
         self.is_urgent()
-            && self.active().values().any(|transfer| transfer.node == node && transfer.of.load(Relaxed) >= SMALL)
+            && self.active.lock().values().any(|transfer| transfer.node == node && transfer.of.load(Relaxed) >= SMALL)
     }
 
     /// The combined send and receive rate limit in bytes per second.
     pub fn rate(&self) -> Option<u64> {
-        self.bucket().rate
+        self.bucket.lock().rate
     }
 
     /// Bytes of snapshots (sent, received) since the start.
@@ -328,7 +321,7 @@ impl Transfers {
             of: transfer.of.load(Relaxed),
             time: transfer.since.elapsed(),
         };
-        self.active().iter().map(status).collect()
+        self.active.lock().iter().map(status).collect()
     }
 }
 

@@ -8,8 +8,8 @@
 use super::{ReplicaKey, Rows, StateBackend};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 /// Opens the backend; blocks.
 type Open = Box<dyn Fn() -> Result<Box<dyn StateBackend>> + Send + Sync>;
@@ -37,13 +37,9 @@ impl ReopeningBackend {
         Ok(ReopeningBackend { open: Box::new(open), name, takes_changes, serves_rows, inner, failed })
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Option<Box<dyn StateBackend>>> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Calls the backend and records whether its disk failed.
     fn with_inner<T>(&self, operation: impl FnOnce(&dyn StateBackend) -> Result<T>) -> Result<T> {
-        let inner = self.read();
+        let inner = self.inner.read();
         let closed = || Error::new(Code::DiskFailed, format!("the {} database could not be opened again", self.name));
         let result = operation(inner.as_deref().ok_or_else(closed)?);
         if result.as_ref().is_err_and(|error| matches!(error.code, Code::DiskFull | Code::DiskFailed)) {
@@ -57,7 +53,7 @@ impl ReopeningBackend {
         if !self.failed.load(Ordering::SeqCst) {
             return Ok(());
         }
-        let mut inner = self.inner.write().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.write();
         if !self.failed.load(Ordering::SeqCst) {
             return Ok(());
         }

@@ -23,10 +23,11 @@ use crate::disk::{Disk, OpenMode};
 use bytes::Bytes;
 use keystead_base::error::{Code, Result};
 use keystead_base::failpoint;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The directory of staged files, beside the database's own.
 pub const STAGING_DIR: &str = "landed";
@@ -99,16 +100,12 @@ impl StagingBackend {
         let to = self.dir.join(format!("{DAMAGED}{key}"));
         let moved = self.disk.rename(&self.files.path(key), &to).and_then(|()| self.disk.sync_dir(&self.dir));
         moved.map_err(|error| self.failed(&error))?;
-        self.staged().remove(&key);
+        self.staged.lock().remove(&key);
         Ok(())
     }
 
-    fn staged(&self) -> MutexGuard<'_, BTreeSet<ReplicaKey>> {
-        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_staged(&self, key: ReplicaKey) -> bool {
-        self.staged().contains(&key)
+        self.staged.lock().contains(&key)
     }
 
     /// Whether a replica's state is in a file small enough to remain one.
@@ -144,7 +141,7 @@ impl StagingBackend {
         let in_database: BTreeSet<ReplicaKey> = self.database.replicas()?.into_iter().collect();
         let notes: BTreeSet<String> =
             self.disk.list(&self.dir).map_err(|error| self.failed(&error))?.into_iter().collect();
-        let all: Vec<ReplicaKey> = self.staged().iter().copied().collect();
+        let all: Vec<ReplicaKey> = self.staged.lock().iter().copied().collect();
         for key in all.into_iter().filter(|key| in_database.contains(key)) {
             match notes.contains(&format!("{MARKER}{key}")) {
                 true => self.remove_file(key)?,
@@ -163,13 +160,13 @@ impl StagingBackend {
         self.remove_marker(key)?;
         write()?;
         failpoint::reach("landing-after-file");
-        self.staged().insert(key);
+        self.staged.lock().insert(key);
         self.database.remove(key)
     }
 
     fn remove_file(&self, key: ReplicaKey) -> Result<()> {
         self.files.remove(key)?;
-        self.staged().remove(&key);
+        self.staged.lock().remove(&key);
         Ok(())
     }
 }
@@ -231,7 +228,7 @@ impl StateBackend for StagingBackend {
     }
 
     fn replicas(&self) -> Result<Vec<ReplicaKey>> {
-        let mut all = self.staged().clone();
+        let mut all = self.staged.lock().clone();
         all.extend(self.database.replicas()?);
         Ok(all.into_iter().collect())
     }

@@ -9,10 +9,11 @@ use super::rebuild::Location;
 use super::shared::{Handle, Shared};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// An entry in the index: in RAM, on disk, or both.
@@ -131,8 +132,8 @@ impl GroupCell {
         GroupCell { key, state: Mutex::new(state) }
     }
 
-    pub(super) fn lock(&self) -> std::sync::MutexGuard<'_, GroupState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn lock(&self) -> MutexGuard<'_, GroupState> {
+        self.state.lock()
     }
 }
 
@@ -153,7 +154,7 @@ impl GroupLog {
         self.handle.shared()
     }
 
-    fn lock(&self) -> Result<std::sync::MutexGuard<'_, GroupState>> {
+    fn lock(&self) -> Result<MutexGuard<'_, GroupState>> {
         let state = self.cell.lock();
         match state.retired {
             true => Err(Error::new(Code::CorruptLog, "the replica is retired").at(place(self.cell.key))),

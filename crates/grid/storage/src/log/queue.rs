@@ -6,8 +6,9 @@ use super::ReplicaKey;
 use super::group::GroupCell;
 use bytes::Bytes;
 use keystead_base::clock::Instant;
+use parking_lot::{Condvar, Mutex};
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 
@@ -68,10 +69,6 @@ impl Queue {
         }
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for capacity for a request of `bytes`; `None` once the queue is closed. The reservation must be pushed or
     /// released.
     pub(super) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
@@ -89,7 +86,7 @@ impl Queue {
     /// Enqueues a request; `false` once the queue is closed.
     pub(super) fn push(&self, op: Op, permits: Reservation) -> bool {
         let wake = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.closed {
                 return false;
             }
@@ -103,7 +100,7 @@ impl Queue {
 
     /// Stores a committed mark to be written with the next request.
     pub(super) fn committed(&self, key: ReplicaKey, mark: Bytes) {
-        self.state().committed.insert(key, mark);
+        self.state.lock().committed.insert(key, mark);
     }
 
     fn wake(&self, thread_waits: bool) {
@@ -116,37 +113,35 @@ impl Queue {
 
     /// Closes the queue. Requests already queued can still be drained.
     pub(super) fn close(&self) {
-        self.state().closed = true;
+        self.state.lock().closed = true;
         self.permits.close();
         self.wake(true);
     }
 
     /// Drains the queue without waiting.
     pub(super) fn take(&self) -> Taken {
-        let (taken, cost) = self.state().take();
+        let (taken, cost) = self.state.lock().take();
         self.permits.add_permits(cost);
         taken
     }
 
     /// Drains the pending committed marks.
     pub(super) fn take_committed(&self) -> Vec<(ReplicaKey, Bytes)> {
-        std::mem::take(&mut self.state().committed).into_iter().collect()
+        std::mem::take(&mut self.state.lock().committed).into_iter().collect()
     }
 
     /// Drains the queue, waiting up to `idle_timeout` for a first request and then lingering until `not_before`. For the
     /// log thread.
     pub(super) fn take_blocking(&self, idle_timeout: Option<Duration>, not_before: Option<Instant>) -> Taken {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.ops.is_empty() && !state.closed {
             state.waiting = true;
             let unready = |state: &mut State| state.ops.is_empty() && !state.closed;
-            state = match idle_timeout {
-                None => self.filled.wait_while(state, unready).unwrap_or_else(PoisonError::into_inner),
-                Some(idle_timeout) => {
-                    let waited = self.filled.wait_timeout_while(state, idle_timeout, unready);
-                    waited.unwrap_or_else(PoisonError::into_inner).0
-                }
-            };
+            if let Some(idle_timeout) = idle_timeout {
+                self.filled.wait_while_for(&mut state, unready, idle_timeout);
+            } else {
+                self.filled.wait_while(&mut state, unready);
+            }
             state.waiting = false;
         }
         while let Some(left) = not_before.map(|at| at.saturating_duration_since(Instant::now()))
@@ -155,7 +150,7 @@ impl Queue {
             && !state.closed
         {
             // Only closing the queue ends this wait early.
-            state = self.filled.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
+            self.filled.wait_for(&mut state, left);
         }
         let (taken, cost) = state.take();
         drop(state);
@@ -167,7 +162,7 @@ impl Queue {
     pub(super) async fn filled(&self) {
         loop {
             {
-                let state = self.state();
+                let state = self.state.lock();
                 if !state.ops.is_empty() || state.closed {
                     return;
                 }

@@ -6,10 +6,11 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use keystead_base::error::{Code, Error};
 use keystead_base::failpoint;
 use keystead_base::planted::{Bug, planted};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SUFFIX: &str = ".log";
@@ -55,8 +56,8 @@ pub(super) enum WriteError {
 pub(super) struct Files(Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>);
 
 impl Files {
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<dyn DiskFile>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<dyn DiskFile>>> {
+        self.0.lock()
     }
 
     /// The file of a segment.

@@ -10,11 +10,12 @@ use keystead_base::clock::{Instant, Threads};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::flow::{LatencySummary, LatencyWindow};
 use keystead_base::types::{GroupId, ReplicaId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
@@ -75,27 +76,27 @@ impl Shared {
     }
 
     pub(super) fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registry.lock()
     }
 
     pub(super) fn stats(&self) -> MutexGuard<'_, LogStats> {
-        self.stats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stats.lock()
     }
 
     /// Records the latency of a write and sync that started at `began`, after a simulated disk's `lag`.
     pub(super) fn synced(&self, began: Instant, lag: Duration) {
         let now = Instant::now();
-        let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut took = self.took.lock();
         let (start, window) = &mut *took;
         window.took(now - *start, now - began);
-        let mut slow = self.slow.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slow = self.slow.lock();
         let before = slow.filter(|(_, last)| began < *last + SERIES_GAP).map_or(0, |(count, _)| count);
         *slow = (now - began + lag >= SLOW_WRITE).then_some((before.saturating_add(1), now));
     }
 
     /// Recent latency of writes including their sync.
     pub(super) fn took(&self) -> LatencySummary {
-        let mut took = self.took.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut took = self.took.lock();
         let (start, window) = &mut *took;
         window.summary(start.elapsed())
     }
@@ -287,7 +288,7 @@ impl SharedLog {
 
     /// How many consecutive writes have taken 200 ms or more, and when the last ended. `None` after a fast write.
     pub fn slow_writes(&self) -> Option<(u32, Instant)> {
-        *self.shared().slow.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.shared().slow.lock()
     }
 
     /// Writes the queued requests, seals the log and stops it. Later requests fail with `ShuttingDown`.

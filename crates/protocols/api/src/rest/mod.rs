@@ -30,9 +30,10 @@ use keystead_node::access::Caller;
 use keystead_web::guard::Hosts;
 use keystead_web::routes::Operation;
 use keystead_web::sessions::Sessions;
+use parking_lot::Mutex;
 use reply::Reply;
 pub use server::serve;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tonic::service::Routes;
 
 /// What all HTTP connections of a peer share.

@@ -8,17 +8,12 @@ use http::{HeaderMap, StatusCode, header};
 use keystead_base::error::{Error, Result};
 use keystead_net::Remote;
 use keystead_node::access::{Caller, Credentials, Denial, Origin, Resource, Role};
-use keystead_web::sessions::{Cookie, Sessions};
+use keystead_web::sessions::Cookie;
 use serde::Deserialize;
 use serde_json::json;
-use std::sync::{MutexGuard, PoisonError};
 
 fn origin(remote: &Remote) -> Origin {
     Origin { protocol: "http", remote: remote.clone() }
-}
-
-fn sessions(site: &Site) -> MutexGuard<'_, Sessions<Caller>> {
-    site.sessions.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn identify(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<Caller, Denial> {
@@ -31,7 +26,7 @@ async fn identify(site: &Site, remote: &Remote, headers: &HeaderMap) -> Result<C
         return site.node.access.authenticate(credentials, origin(remote)).await;
     }
     let secret = Cookie::of(headers, remote.tls).read(headers);
-    let caller = secret.and_then(|secret| sessions(site).get(secret, site.started.elapsed()).cloned());
+    let caller = secret.and_then(|secret| site.sessions.lock().get(secret, site.started.elapsed()).cloned());
     Ok(caller.unwrap_or_else(|| Caller::anonymous(origin(remote))))
 }
 
@@ -93,7 +88,7 @@ pub(super) fn show(call: &Call) -> Reply {
 fn close(call: &Call) -> Cookie {
     let cookie = Cookie::of(&call.headers, call.remote.tls);
     if let Some(secret) = cookie.read(&call.headers) {
-        sessions(&call.site).close(secret);
+        call.site.sessions.lock().close(secret);
     }
     cookie
 }
@@ -119,7 +114,7 @@ pub(super) async fn log_in(call: &Call) -> Reply {
     // A grid without users needs no session.
     let Some(user) = caller.name() else { return describe(site, &caller) };
     let cookie = close(call);
-    let secret = sessions(site).open(user, caller.clone(), site.started.elapsed());
+    let secret = site.sessions.lock().open(user, caller.clone(), site.started.elapsed());
     let secret = secret.ok_or_else(|| Error::internal("the system gives no random numbers"))?;
     site.node.access.audit(&caller, "login", "grid", Ok(()));
     Ok(([(header::SET_COOKIE, cookie.set(Some(&secret)))], describe(site, &caller)?).into_response())

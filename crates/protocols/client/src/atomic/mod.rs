@@ -17,8 +17,9 @@ use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::{Action, Outcome, Transaction};
 use keystead_base::types::{Condition, Op, ReadLevel, ReplyBody, StoredValue, Value, whole_ms};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use turns::{Turn, queues_of};
 
@@ -67,7 +68,7 @@ impl Client {
             if result.is_err() {
                 context.discard_writes();
             }
-            let buffer = std::mem::take(&mut *context.buffer());
+            let buffer = std::mem::take(&mut *context.buffer.lock());
             let queues = queues_of(buffer.read.keys().chain(buffer.written.keys()).map(|(_, key)| key));
             // Its writes would make a closure run again that has been waiting for longer.
             let gives_way = run == 0 && turns.is_any_taken(|| queues_of(buffer.written.keys().map(|(_, key)| key)));
@@ -101,13 +102,9 @@ fn place(map: &str, key: &[u8]) -> Place {
 }
 
 impl TransactionContext {
-    fn buffer(&self) -> MutexGuard<'_, Buffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The entry as this run has written or read it, if it has.
     pub(crate) fn known(&self, map: &str, key: &[u8]) -> Option<Option<StoredValue>> {
-        let (buffer, place) = (self.buffer(), place(map, key));
+        let (buffer, place) = (self.buffer.lock(), place(map, key));
         match buffer.written.get(&place) {
             Some(Action::Put(value, _)) => Some(Some(StoredValue { revision: 0, value: value.clone(), expires_ms: 0 })),
             Some(_) => Some(None),
@@ -128,27 +125,27 @@ impl TransactionContext {
         let get = Op::Get { map: place.0.clone(), key: place.1.clone() };
         let reply = self.client.execute_at(get, Default::default(), ReadLevel::Linearizable).await?;
         let ReplyBody::Entry(entry) = reply.body else { return Err(crate::ops::unexpected(&reply)) };
-        Ok(self.buffer().read.entry(place).or_insert(entry).clone())
+        Ok(self.buffer.lock().read.entry(place).or_insert(entry).clone())
     }
 
     /// Writes an entry with the map's default time to live.
     pub fn put(&self, map: &str, key: impl AsRef<[u8]>, value: Value) {
-        self.buffer().written.insert(place(map, key.as_ref()), Action::Put(value, None));
+        self.buffer.lock().written.insert(place(map, key.as_ref()), Action::Put(value, None));
     }
 
     /// Writes an entry that expires after `ttl`; zero means never.
     pub fn put_with_ttl(&self, map: &str, key: impl AsRef<[u8]>, value: Value, ttl: Duration) {
-        self.buffer().written.insert(place(map, key.as_ref()), Action::Put(value, Some(whole_ms(ttl))));
+        self.buffer.lock().written.insert(place(map, key.as_ref()), Action::Put(value, Some(whole_ms(ttl))));
     }
 
     /// Deletes an entry.
     pub fn delete(&self, map: &str, key: impl AsRef<[u8]>) {
-        self.buffer().written.insert(place(map, key.as_ref()), Action::Delete);
+        self.buffer.lock().written.insert(place(map, key.as_ref()), Action::Delete);
     }
 
     /// Forgets the writes so far.
     pub fn discard_writes(&self) {
-        self.buffer().written.clear();
+        self.buffer.lock().written.clear();
     }
 }
 

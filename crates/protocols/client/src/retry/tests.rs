@@ -5,7 +5,8 @@ use crate::driver::RoutingView;
 use crate::security::Dialer;
 use crate::{ClientConfig, ConnectOptions};
 use keystead_net::memory::MemoryNetwork;
-use std::sync::{Arc, RwLock};
+use parking_lot::RwLock;
+use std::sync::Arc;
 
 const SECOND: Duration = Duration::from_secs(1);
 

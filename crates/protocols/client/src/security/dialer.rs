@@ -10,9 +10,10 @@ use keystead_base::config::is_loopback;
 use keystead_base::error::{Code, Error, Result};
 use keystead_net::grpc::{self, GrpcConfig};
 use keystead_net::{BoxIo, Listener, Network, TlsError, TlsNetwork};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tonic::transport::Channel;
 
@@ -56,7 +57,7 @@ impl Dialer {
     pub(crate) fn channel<'a>(&'a self, peer: &'a Peer, has_credentials: bool) -> BoxFuture<'a, Result<Channel>> {
         Box::pin(async move {
             let opened = self.open(peer, has_credentials).await;
-            let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failures = self.failures.lock();
             let Err(error) = opened else {
                 failures.remove(peer);
                 return opened;
@@ -64,7 +65,7 @@ impl Dialer {
             let now = Instant::now();
             failures.retain(|_, at| now < *at + FAILURE_TTL);
             failures.insert(peer.clone(), now);
-            let view = self.routing_view.read().unwrap_or_else(PoisonError::into_inner);
+            let view = self.routing_view.read();
             if super::is_refusal(&error) && view.peers.iter().any(|other| !failures.contains_key(other)) {
                 return Err(Error { code: Code::PeerUnreachable, ..error });
             }

@@ -15,7 +15,8 @@ use super::retry::{Failure, Order, Policy, Timeout, Turn};
 use grid_proto::keystead::v1;
 use keystead_base::clock::Instant;
 use keystead_base::error::{Code, Error, Result};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tonic::Streaming;
 
 impl Client {
@@ -70,7 +71,7 @@ impl SqlSession {
         let request = v1::SqlRequest {
             script: script.to_owned(),
             parameters_json: parameters.iter().map(ToString::to_string).collect(),
-            session: self.state.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            session: self.state.lock().clone(),
         };
         SqlResult::read(self.clone(), Box::pin(self.open(request)).await?).await
     }

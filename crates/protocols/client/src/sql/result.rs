@@ -5,7 +5,7 @@ use grid_proto::keystead::v1::{self, sql_reply::Part};
 use keystead_base::error::{Code, Error, Result};
 use serde::de::DeserializeOwned;
 use std::fmt;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use tonic::Streaming;
 
 /// A column of a result.
@@ -54,7 +54,7 @@ impl SqlResult {
         let mut replies = replies.into();
         let Some(Part::Start(mut start)) = next_part(&mut replies).await? else { return Ok(None) };
         if let Some(state) = start.session.take() {
-            *session.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+            *session.state.lock() = state;
         }
         let columns =
             start.columns.drain(..).map(|column| SqlColumn { name: column.name, ty: column.r#type }).collect();

@@ -18,9 +18,10 @@ use super::savepoint::{Folder, RETRY_FOR, RETRY_PAUSE, may_pass};
 use format::Manifest;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::Mutex;
 use polled::Polled;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The partitions that are saved or loaded at a time, for each member.
@@ -31,7 +32,7 @@ struct Activity(Mutex<String>);
 
 impl Activity {
     fn set(&self, text: String) {
-        *super::lock(&self.0) = text;
+        *self.0.lock() = text;
     }
 }
 

@@ -5,7 +5,6 @@
 use super::format::{DATA, DataFile, Row, encode_rows};
 use super::{Activity, below};
 use crate::cluster::Call;
-use crate::lock;
 use crate::runtime::Runtime;
 use crate::savepoint::{Folder, RETRY_FOR, RETRY_PAUSE};
 use bytes::Bytes;
@@ -218,7 +217,7 @@ impl Runtime {
         let (cluster, maps) = (&self.env.cluster, BTreeMap::from_iter(maps));
         let data = &Folder::open(&self.env, &below(&url, DATA))?;
         // A coordinator that was thought dead may ask late, and must not overwrite what has been written since.
-        let loading = lock(&self.backups.loading).entry(partition.0).or_default().clone();
+        let loading = self.backups.loading.lock().entry(partition.0).or_default().clone();
         let _only_loader = loading.lock().await;
         commit(port, Vec::new(), true).await?;
         let loaded = rows::map_row(slots.first, marker, b"loaded");

@@ -1,11 +1,11 @@
 //! Work that outlasts a request: it runs as a task for as long as its caller keeps asking for it.
 
 use super::Activity;
-use crate::lock;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -32,7 +32,7 @@ impl<K, T> Default for Polled<K, T> {
 
 impl<K: Ord + Clone, T: Clone + Send + Sync + 'static> Polled<K, T> {
     pub fn abort_all(&self) {
-        lock(&self.0).clear();
+        self.0.lock().clear();
     }
 
     /// Begins the work unless the key is known, and waits a while. Returns its activity, and its outcome if it ended.
@@ -47,7 +47,7 @@ impl<K: Ord + Clone, T: Clone + Send + Sync + 'static> Polled<K, T> {
             return Err(stopping());
         }
         let outcome = outcome.borrow().clone();
-        Ok((lock(&activity.0).clone(), outcome))
+        Ok((activity.0.lock().clone(), outcome))
     }
 
     #[expect(clippy::type_complexity)]
@@ -56,7 +56,7 @@ impl<K: Ord + Clone, T: Clone + Send + Sync + 'static> Polled<K, T> {
         key: K,
         work: impl FnOnce(Arc<Activity>) -> F,
     ) -> Result<(Arc<Activity>, watch::Receiver<Option<Result<T>>>)> {
-        let mut tasks = lock(&self.0);
+        let mut tasks = self.0.lock();
         tasks.retain(|_, task| task.asked.borrow().elapsed() < ABANDONED_AFTER);
         if tasks.len() >= MAX_TASKS && !tasks.contains_key(&key) {
             let ended = tasks.iter().filter(|(_, task)| task.handle.is_finished());

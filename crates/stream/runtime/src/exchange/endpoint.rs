@@ -6,17 +6,18 @@ use super::inbox::Inbox;
 use super::message::{Message, Promise, Report};
 use super::news::News;
 use super::outgoing::Outgoing;
+use crate::Push;
 use crate::layout::Layout;
 use crate::metrics::Meter;
 use crate::shard::ShardPort;
-use crate::{Push, lock};
 use keystead_base::clock::Instant;
 use keystead_base::error::Result;
 use keystead_stream::Timestamp;
 use keystead_stream::engine::Role;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Acquire};
-use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 /// Pushed events that wait for their step.
@@ -87,7 +88,7 @@ impl Endpoint {
     }
 
     pub fn shared(&self) -> MutexGuard<'_, Shared> {
-        lock(&self.shared)
+        self.shared.lock()
     }
 
     /// Works on one sender. Every sender is registered before the endpoint is connected.

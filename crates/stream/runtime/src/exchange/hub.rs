@@ -8,15 +8,15 @@ use super::news::News;
 use super::promises::Promises;
 use crate::cluster::Cluster;
 use crate::layout::Layout;
-use crate::lock;
 use keystead_base::clock::Instant;
 use keystead_base::error::Error;
 use keystead_base::planted::{Bug, planted};
 use keystead_base::types::NodeId;
 use keystead_stream::Timestamp;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -114,22 +114,22 @@ impl Hub {
 
     /// See [`Promises::least_active`].
     pub fn least_active(&self, sources: impl Iterator<Item = usize>) -> Timestamp {
-        lock(&self.state).promises.least_active(sources)
+        self.state.lock().promises.least_active(sources)
     }
 
     /// The instance of a shard, if it runs here.
     pub fn endpoint(&self, shard: u32) -> Option<Arc<Endpoint>> {
-        lock(&self.state).local.get(&shard).map(|(endpoint, _)| endpoint.clone())
+        self.state.lock().local.get(&shard).map(|(endpoint, _)| endpoint.clone())
     }
 
     /// Whether an instance has been heard of in every shard.
     pub fn knows_all_shards(&self) -> bool {
-        lock(&self.state).routes.iter().all(Option::is_some)
+        self.state.lock().routes.iter().all(Option::is_some)
     }
 
     /// Connects an instance until the guard is dropped.
     pub fn connect(self: &Arc<Self>, endpoint: Arc<Endpoint>) -> Connection {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.local.insert(endpoint.shard, (endpoint.clone(), None));
         let mut unacknowledged = Vec::new();
         for (outgoing, _) in endpoint.shared().senders.values_mut() {
@@ -144,14 +144,14 @@ impl Hub {
     /// Sends chunks and acknowledgements to the shards that they are for.
     pub fn send(&self, messages: Vec<Message>) {
         if !messages.is_empty() {
-            self.route(&mut lock(&self.state), messages, true);
+            self.route(&mut self.state.lock(), messages, true);
         }
     }
 
     /// Takes the messages of another peer's frame.
     pub fn receive(&self, from: NodeId, epoch: u64, mut messages: Vec<Message>) {
         self.epoch.fetch_max(epoch, Ordering::SeqCst);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         for message in messages.extract_if(.., |message| matches!(message, Message::Report(_))) {
             if let Message::Report(report) = message {
                 self.take_report(&mut state, from, &report);
@@ -238,7 +238,7 @@ impl Hub {
         loop {
             let now = Instant::now();
             let deadline = {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 self.publish_reports(&mut state, now >= repeat_at);
                 self.advance_watermarks(&state);
                 if now >= probed + PROBE_EVERY {
@@ -325,6 +325,6 @@ pub(crate) struct Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         // The shard's next instance may have connected already.
-        lock(&self.hub.state).local.retain(|_, (endpoint, _)| !Arc::ptr_eq(endpoint, &self.endpoint));
+        self.hub.state.lock().local.retain(|_, (endpoint, _)| !Arc::ptr_eq(endpoint, &self.endpoint));
     }
 }

@@ -5,17 +5,17 @@
 use super::Launched;
 use super::batch::{Batch, Bounds, Opening, Reading};
 use crate::errors::coded;
-use crate::lock;
 use crate::runtime::Runtime;
 use bytes::Bytes;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 use keystead_stream::engine::Read;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub(crate) const MESSAGE_TAG: u8 = 0xB2;
@@ -64,7 +64,7 @@ pub(crate) struct Guests(Mutex<BTreeMap<(usize, u32), Guest>>);
 
 impl Guests {
     pub fn count(&self) -> usize {
-        lock(&self.0).len()
+        self.0.lock().len()
     }
 
     pub fn close_unused(&self) {
@@ -72,7 +72,7 @@ impl Guests {
     }
 
     fn close(&self, is_meant: impl Fn(&(usize, u32), &Guest) -> bool) {
-        let mut guests = lock(&self.0);
+        let mut guests = self.0.lock();
         let (closed, kept): (BTreeMap<_, _>, _) =
             std::mem::take(&mut *guests).into_iter().partition(|(split, guest)| is_meant(split, guest));
         *guests = kept;
@@ -82,7 +82,7 @@ impl Guests {
 
     /// Marks a request's session as used, if it is still open.
     fn with<T>(&self, request: &Request, work: impl FnOnce(&mut Guest) -> T) -> Option<T> {
-        let mut guests = lock(&self.0);
+        let mut guests = self.0.lock();
         let guest = guests.get_mut(&request.split).filter(|guest| guest.session == request.session)?;
         guest.used_at = Instant::now();
         Some(work(guest))
@@ -136,7 +136,7 @@ fn open(pipeline: &Launched, request: &Request, opening: Opening) -> Result<()> 
     }
     let reading = Some(Reading::new(pipeline, node, split, opening));
     let guest = Guest { session: request.session, next_batch: 0, reading, used_at: Instant::now() };
-    let former = lock(&pipeline.guests.0).insert(request.split, guest);
+    let former = pipeline.guests.0.lock().insert(request.split, guest);
     drop(former);
     Ok(())
 }

@@ -11,8 +11,8 @@ use keystead_partition::ReadAhead;
 use keystead_stream::Result;
 use keystead_stream::engine::rows::{self, Table};
 use keystead_stream::engine::{Host, MapValue, Scope, StoredRow, TimerIndex};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The most states and sub-keys that a step counts.
@@ -77,7 +77,7 @@ impl Habits {
     /// Takes over what a step of this many records has read. One without records says nothing.
     pub fn learn(&mut self, observed: Observed<'_>, records: u64) {
         if records > 0 {
-            let counts = observed.counts.into_inner().unwrap_or_else(PoisonError::into_inner);
+            let counts = observed.counts.into_inner();
             let frequent = counts.into_iter().filter(|(_, count)| count * RECORDS_PER_READ >= records);
             *self = Habits { shapes: frequent.map(|(shape, _)| shape).collect(), records: records as usize };
         }
@@ -110,7 +110,7 @@ impl<'a> Observed<'a> {
     }
 
     fn count(&self, id: u32, sub: &[u8]) {
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.counts.lock();
         if let Some((_, count)) = counts.iter_mut().find(|(shape, _)| shape.0 == id && shape.1 == sub) {
             *count += 1;
         } else if counts.len() < MOST_SHAPES {

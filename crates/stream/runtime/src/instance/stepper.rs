@@ -10,7 +10,6 @@ use crate::errors::cut;
 use crate::exchange::{Chunk, Inbox, Message, Outgoing, Received};
 use crate::host::ShardHost;
 use crate::layout::slots_of;
-use crate::lock;
 use crate::pool::Heartbeat;
 use crate::split::SplitRow;
 use crate::stored::OutboxRow;
@@ -22,7 +21,8 @@ use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::Writes;
 use keystead_stream::engine::{Code, Cursor, Operator, Output, Port, Role, Routing, Shards, Stage, TimeDomain};
 use keystead_stream::{ErrorKind, Timestamp};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Delivered outbox rows are deleted by the next step, or by a commit of their own after this time.
@@ -324,7 +324,7 @@ impl<'a> Stepper<'a> {
                 results.push((at, result));
             }
             // Before the commit, since every shard of every pipeline may wait for one at the same time.
-            limit_caches(&mut stages, &mut lock(&account), shards, allowance);
+            limit_caches(&mut stages, &mut account.lock(), shards, allowance);
             (stages, commit, results)
         };
         let (stages, mut commit, results) = instance.pipeline.pool.compute(job).await?;

@@ -7,7 +7,6 @@
 
 use super::part::Job;
 use crate::layout::Layout;
-use crate::lock;
 use crate::runtime::Env;
 use crate::shard::ShardPort;
 use crate::split::{check_fit, splitting};
@@ -20,9 +19,10 @@ use keystead_meta::MetaView;
 use keystead_partition::executor::Commit;
 use keystead_stream::engine::rows::RowKey;
 use keystead_stream::engine::savepoint::{Changes, Images, Item, Size};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{RwLock, RwLockWriteGuard};
 
@@ -44,12 +44,12 @@ pub(crate) struct Gates {
 
 impl Gates {
     pub fn epoch(&self, layout: &Layout) -> Arc<AtomicU64> {
-        lock(&self.epochs).entry(layout.id(0)).or_default().clone()
+        self.epochs.lock().entry(layout.id(0)).or_default().clone()
     }
 
     /// The gate of a pipeline in one run of a shard.
     pub fn get(&self, layout: &Layout, shard: u32, port: &ShardPort) -> Result<Arc<Gate>> {
-        let mut gates = lock(&self.gates);
+        let mut gates = self.gates.lock();
         let is_wanted = |gate: &&Arc<Gate>| {
             (gate.layout.id(0), gate.shard, gate.port.term, gate.port.run) == (layout.id(0), shard, port.term, port.run)
                 && gate.layout.shards == layout.shards
@@ -69,8 +69,8 @@ impl Gates {
 
     /// Forgets cancelled pipelines, ended runs and abandoned cuts.
     pub fn tidy(&self, view: &MetaView) {
-        lock(&self.epochs).retain(|id, _| !view.pipelines.is_cancelled(*id));
-        lock(&self.gates).retain(|gate| {
+        self.epochs.lock().retain(|id, _| !view.pipelines.is_cancelled(*id));
+        self.gates.lock().retain(|gate| {
             let is_live = !gate.port.has_ended() && !view.pipelines.is_cancelled(gate.layout.id(0));
             gate.keep_captures(|_| is_live);
             is_live
@@ -79,12 +79,12 @@ impl Gates {
 
     /// Lets go of the shards' rows when the peer stops.
     pub fn clear(&self) {
-        lock(&self.gates).drain(..).for_each(|gate| gate.keep_captures(|_| false));
+        self.gates.lock().drain(..).for_each(|gate| gate.keep_captures(|_| false));
     }
 
     fn image_bytes(&self) -> usize {
-        let gates = lock(&self.gates).clone();
-        gates.iter().flat_map(|gate| gate.open_captures()).map(|capture| lock(&capture.images).bytes()).sum()
+        let gates = self.gates.lock().clone();
+        gates.iter().flat_map(|gate| gate.open_captures()).map(|capture| capture.images.lock().bytes()).sum()
     }
 }
 
@@ -131,14 +131,14 @@ impl Gate {
         }
         let _shared = loop {
             let shared = self.order.read().await;
-            if lock(&self.state).cut.epoch >= self.epoch() {
+            if self.state.lock().cut.epoch >= self.epoch() {
                 break shared;
             }
             drop(shared);
             self.cut(env, 0).await?;
         };
         {
-            let state = &mut *lock(&self.state);
+            let state = &mut *self.state.lock();
             if state.is_retired {
                 return Err(splitting());
             } else if state.cut.fence.is_some_and(|fence| revision <= fence) {
@@ -155,9 +155,9 @@ impl Gate {
         let rows = self.port.rows.clone();
         let keep_images = move || {
             for (row, _) in commit.writes.iter() {
-                for capture in captures.iter().filter(|capture| lock(&capture.images).lacks(row)) {
+                for capture in captures.iter().filter(|capture| capture.images.lock().lacks(row)) {
                     let value = rows.get(row)?;
-                    lock(&capture.images).keep(Bytes::copy_from_slice(row), value);
+                    capture.images.lock().keep(Bytes::copy_from_slice(row), value);
                 }
             }
             Ok::<_, Error>(commit)
@@ -173,11 +173,11 @@ impl Gate {
     /// Cuts for an epoch, and for all that this peer has heard of, unless the shard has done so.
     pub(super) async fn cut(&self, env: &Env, epoch: u64) -> Result<()> {
         self.peer_epoch.fetch_max(epoch, SeqCst);
-        if lock(&self.state).cut.epoch >= self.epoch() {
+        if self.state.lock().cut.epoch >= self.epoch() {
             return Ok(());
         }
         let _alone = self.alone().await?;
-        let (before, epoch) = (lock(&self.state).cut, self.epoch());
+        let (before, epoch) = (self.state.lock().cut, self.epoch());
         if before.epoch >= epoch {
             return Ok(());
         }
@@ -193,7 +193,7 @@ impl Gate {
             asked: Mutex::new(Instant::now()),
             job: Mutex::default(),
         };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.cut.epoch = epoch;
         state.captures.push(Arc::new(capture));
         let changes = state.changes.take();
@@ -205,7 +205,7 @@ impl Gate {
     pub async fn fence(&self, revision: u64) -> Result<()> {
         let _alone = self.alone().await?;
         let cut = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.cut.fence = state.cut.fence.max(Some(revision));
             state.cut
         };
@@ -233,17 +233,17 @@ impl Gate {
     pub async fn retire(&self) {
         let _alone = self.order.write().await;
         self.keep_captures(|_| false);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         (state.is_retired, state.changes) = (true, None);
     }
 
     pub fn is_fenced(&self, revision: u64) -> bool {
-        lock(&self.state).cut.fence.is_some_and(|fence| revision <= fence)
+        self.state.lock().cut.fence.is_some_and(|fence| revision <= fence)
     }
 
     async fn alone(&self) -> Result<RwLockWriteGuard<'_, ()>> {
         let alone = self.order.write().await;
-        if lock(&self.state).is_retired { Err(splitting()) } else { Ok(alone) }
+        if self.state.lock().is_retired { Err(splitting()) } else { Ok(alone) }
     }
 
     async fn store(&self, cut: CutRow) -> Result<()> {
@@ -265,15 +265,15 @@ impl Gate {
     /// The cut for an epoch, unless it was taken under another leader or has been given up.
     pub(super) fn capture(&self, epoch: u64) -> Option<Arc<Capture>> {
         let serves = |capture: &&Arc<Capture>| capture.epochs.0 < epoch && epoch <= capture.epochs.1;
-        let capture = lock(&self.state).captures.iter().find(serves)?.clone();
-        *lock(&capture.asked) = Instant::now();
+        let capture = self.state.lock().captures.iter().find(serves)?.clone();
+        *capture.asked.lock() = Instant::now();
         Some(capture)
     }
 
     /// Gives up the cuts that are abandoned or not wanted.
     pub(super) fn keep_captures(&self, is_wanted: impl Fn(&Arc<Capture>) -> bool) {
-        lock(&self.state).captures.retain(|capture| {
-            let stays = is_wanted(capture) && lock(&capture.asked).elapsed() < ABANDONED_AFTER;
+        self.state.lock().captures.retain(|capture| {
+            let stays = is_wanted(capture) && capture.asked.lock().elapsed() < ABANDONED_AFTER;
             capture.is_open.fetch_and(stays, SeqCst);
             stays
         });
@@ -281,29 +281,29 @@ impl Gate {
 
     fn open_captures(&self) -> Vec<Arc<Capture>> {
         self.keep_captures(|_| true);
-        lock(&self.state).captures.iter().filter(|capture| capture.is_open.load(SeqCst)).cloned().collect()
+        self.state.lock().captures.iter().filter(|capture| capture.is_open.load(SeqCst)).cloned().collect()
     }
 
     /// The keyed rows that were written after the cut of an epoch, if they are known.
     pub(super) fn changes_after(&self, epoch: u64) -> Option<Vec<RowKey>> {
-        lock(&self.state).changes.as_mut()?.after(epoch)
+        self.state.lock().changes.as_mut()?.after(epoch)
     }
 
     /// Makes sources wait and sinks publish at once, for a short time.
     pub fn hold(&self) {
-        lock(&self.state).held_until = Some(Instant::now() + HOLD);
+        self.state.lock().held_until = Some(Instant::now() + HOLD);
     }
 
     pub fn is_held(&self) -> bool {
-        lock(&self.state).held_until.is_some_and(|until| Instant::now() < until)
+        self.state.lock().held_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Sets what `pipeline show` says about a restore or a failed checkpoint.
     pub fn set_note(&self, note: Option<String>) {
-        lock(&self.state).note = note;
+        self.state.lock().note = note;
     }
 
     pub fn note(&self) -> Option<String> {
-        lock(&self.state).note.clone()
+        self.state.lock().note.clone()
     }
 }

@@ -3,16 +3,16 @@
 //! If the peer dies, the same request on another peer begins the work again, or finds it done.
 
 use super::{RETRY_FOR, RETRY_PAUSE, may_pass};
+use crate::PipelineInfo;
 use crate::control::{find, info};
 use crate::runtime::Runtime;
-use crate::{PipelineInfo, lock};
 use futures::future::BoxFuture;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
 pub(crate) use keystead_wire::report::SavepointStatus as Status;
 use keystead_wire::report::{Restore, SavepointInfo, SavepointProgress};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -66,7 +66,7 @@ pub(crate) struct Operations(Mutex<BTreeMap<String, Operation>>);
 
 impl Operations {
     pub fn abort_all(&self) {
-        lock(&self.0).clear();
+        self.0.lock().clear();
     }
 }
 
@@ -135,7 +135,7 @@ impl Runtime {
     }
 
     fn begin(&self, id: &str, work: Work) -> Result<watch::Receiver<Status>> {
-        let mut operations = lock(&self.operations.0);
+        let mut operations = self.operations.0.lock();
         let is_valid = (1..=MAX_ID_BYTES).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match operations.get(id) {
             Some(known) if known.work == work => return Ok(known.status.clone()),

@@ -2,7 +2,6 @@
 
 use super::folder::{Folder, store_error};
 use super::gate::{Capture, Gate};
-use crate::lock;
 use crate::runtime::Env;
 use crate::split::SplitRow;
 use crate::stored::{self, OutboxRow, ProgressRow};
@@ -79,12 +78,12 @@ impl Gate {
             clock::spawn(async move {
                 let saving = upload(&env, gate, capture.clone(), &order).await;
                 capture.is_open.store(false, SeqCst);
-                *lock(&capture.images) = Default::default();
+                *capture.images.lock() = Default::default();
                 outcome.send_replace(saving.unwrap_or_else(Saving::Failed));
             });
             (attempt, watching)
         };
-        let (attempt, mut watching) = lock(&capture.job).get_or_insert_with(claim).clone();
+        let (attempt, mut watching) = capture.job.lock().get_or_insert_with(claim).clone();
         if attempt != order.attempt {
             return Ok(Saving::Lost);
         }
@@ -143,7 +142,7 @@ fn successor(row: &[u8]) -> Bytes {
 impl Scan {
     fn save_page(&mut self, store: &Store) -> Result<()> {
         let page = if self.changed.is_some() { self.read_changed()? } else { self.read_next()? };
-        let page = lock(&self.capture.images).correct(page, self.from.clone());
+        let page = self.capture.images.lock().correct(page, self.from.clone());
         page.iter().try_for_each(|(row, value)| self.add(row, value.as_ref()))?;
         if self.from == END {
             self.writer.finish();

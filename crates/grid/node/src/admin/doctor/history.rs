@@ -8,8 +8,8 @@ use crate::replicas::hosting::Hosting;
 use keystead_base::clock::Instant;
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_storage::disk::DiskSpace;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Records since when a condition has held for each item.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(super) struct ProblemTracker(Mutex<Seen>);
 
 impl ProblemTracker {
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Samples the replicas without a leader. Cheap enough to run often.

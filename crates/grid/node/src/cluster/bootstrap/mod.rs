@@ -14,8 +14,9 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, ReplicaId};
 use keystead_net::Network;
 use keystead_net::peer::{Lane, LongCall, PeerTransport};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for one request to a seed.
@@ -84,7 +85,7 @@ impl Bootstrap {
         let Identity { node, record, founded, .. } = self.directory.identity();
         let bootstrap = (!founded).then(|| BootstrapState {
             configured: settings.seeds.clone(),
-            seeds: self.progress().seeds.clone(),
+            seeds: self.progress.lock().seeds.clone(),
             partitions: settings.partitions,
             pending: record.as_ref().map(|record| record.grid.to_string()),
         });
@@ -101,7 +102,7 @@ impl Bootstrap {
 
     /// Logs why bootstrap cannot proceed, once per reason.
     fn report(&self, error: &Error) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         if *reported != error.what {
             tracing::error!(%error, "cannot bootstrap a grid: the settings of the bootstrap peers differ");
             reported.clone_from(&error.what);

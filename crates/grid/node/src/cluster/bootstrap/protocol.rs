@@ -17,7 +17,6 @@ use keystead_meta::partitions::count_for_peers;
 use keystead_meta::{BootstrapPeer, BootstrapRecord, founder_list};
 use keystead_net::peer::Lane;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The pause between two rounds.
@@ -39,13 +38,9 @@ pub struct Progress {
 }
 
 impl Bootstrap {
-    pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Why the peer has no grid yet, if that is known.
     pub fn obstacle(&self) -> Option<String> {
-        let obstacle = self.progress().obstacle.clone()?;
+        let obstacle = self.progress.lock().obstacle.clone()?;
         Some(if obstacle.remedy.is_empty() { obstacle.what } else { format!("{}; {}", obstacle.what, obstacle.remedy) })
     }
 
@@ -57,7 +52,7 @@ impl Bootstrap {
         let (mut round, mut resolved) = (0_u32, Vec::new());
         loop {
             if let Some(record) = self.directory.record() {
-                self.progress().obstacle = None;
+                self.progress.lock().obstacle = None;
                 self.report_partitions(&record);
                 return Ok(record);
             }
@@ -71,7 +66,7 @@ impl Bootstrap {
                     if round.is_multiple_of(REPORT_EVERY) {
                         tracing::warn!(name = %self.settings.name, "no grid yet: {error}");
                     }
-                    self.progress().obstacle = Some(error);
+                    self.progress.lock().obstacle = Some(error);
                     clock::sleep(ROUND).await;
                 }
                 Err(error) => return Err(error),
@@ -82,7 +77,7 @@ impl Bootstrap {
     /// Whether the grid that is being created chooses its number of partitions, because no founder was given one.
     pub(crate) fn is_count_automatic(&self, record: &BootstrapRecord) -> bool {
         // After a restart the other founders' options are unknown, and the count stays as it is.
-        let founders = self.progress().founders.clone();
+        let founders = self.progress.lock().founders.clone();
         self.settings.partitions.is_none()
             && (record.founders.len() == 1 || !founders.is_empty())
             && plan::requested_partitions(&founders) == Ok(None)
@@ -116,7 +111,7 @@ impl Bootstrap {
             }
         }
         let seeds = distinct(&self.hello(), &entries);
-        self.progress().seeds = seeds.iter().flatten().map(Seed::node).collect();
+        self.progress.lock().seeds = seeds.iter().flatten().map(Seed::node).collect();
         if let Some(record) = pending {
             if grids.contains_key(&record.grid) {
                 return self.commit(&record).await;
@@ -135,7 +130,7 @@ impl Bootstrap {
             return Err(waiting("no seed has a grid, and a peer without data cannot create one"));
         }
         let founders = plan::choose_founders(&self.hello(), &seeds?)?;
-        self.progress().founders.clone_from(&founders);
+        self.progress.lock().founders.clone_from(&founders);
         let Some(proposer) = founders.first().filter(|proposer| proposer.node != me) else {
             return self.propose(&founders).await;
         };
@@ -190,7 +185,7 @@ impl Bootstrap {
             return Err(Error::new(Code::FoundingMismatch, what).remedy("list only peers of the grid to join"));
         }
         // Without founders no record is acknowledged, so no new grid can count on this peer while it joins.
-        self.progress().founders.clear();
+        self.progress.lock().founders.clear();
         self.change_identity(|identity| match &identity.record {
             Some(held) if identity.founded || !self.is_own(held) => Err(waiting("a founder has just proposed a grid")),
             _ => Ok(identity.record.take().is_some()),
@@ -267,7 +262,7 @@ impl Bootstrap {
             if let Some(held) = &identity.record {
                 return Err(waiting(format!("it has acknowledged the record of grid {}", held.grid)));
             }
-            let founders = self.progress().founders.clone();
+            let founders = self.progress.lock().founders.clone();
             self.check_record(&record, &founders)?;
             identity.record = Some(record);
             Ok(true)

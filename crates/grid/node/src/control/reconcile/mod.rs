@@ -20,9 +20,10 @@ use keystead_base::planted::{Bug, planted};
 use keystead_base::types::{Condition, GroupId, NodeId, ReplicaId};
 use keystead_meta::{self as meta, MetaView, PlacementRow, RowChange};
 use keystead_raft::GroupStatus;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use unreachable::SilentLearners;
 use voters::Voters;
@@ -223,7 +224,7 @@ impl Reconciler {
         let wanted = view.replicas(GroupId::META).iter().map(|(id, _)| *id).collect();
         match self.voters(hosted, &status, &wanted).await? {
             Voters::AsWanted => {
-                self.changing().remove(&GroupId::META);
+                self.changing.lock().remove(&GroupId::META);
                 self.movement.step(&status).await
             }
             Voters::Changeable => self.change_voters(hosted, &status, wanted, true).await,
@@ -281,7 +282,7 @@ impl Reconciler {
         let new_replica_votes = || row.learners.iter().any(|(id, _)| status.voters.contains_key(id));
         match self.voters(hosted, &status, &wanted).await? {
             Voters::AsWanted => {
-                self.changing().remove(&group);
+                self.changing.lock().remove(&group);
                 self.end_move(group, &view, &wanted).await
             }
             // Once the row is marked, the new replicas are kept, whatever happens to this leader or the next.

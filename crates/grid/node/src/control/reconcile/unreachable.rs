@@ -12,9 +12,9 @@ use keystead_base::error::Result;
 use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_meta::{self as meta, MetaView};
 use keystead_raft::GroupStatus;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long a silent replica may take to answer a direct probe.
@@ -34,7 +34,7 @@ struct Known {
 
 impl SilentLearners {
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// For how long a replica has been silent in this term.

@@ -13,7 +13,6 @@ use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_meta::{self as meta, MemberIntent, MetaView, PlacementRow};
 use keystead_raft::GroupStatus;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Timeout for the liveness check of the desired voters before the change.
@@ -33,7 +32,7 @@ impl Reconciler {
     /// Whether this leader has marked the current revision of the row. A previous leader's mark is not enough: that
     /// leader may not know that it was deposed, and may be about to clear the mark.
     pub(super) fn has_marked(&self, view: &MetaView, group: GroupId, term: u64) -> bool {
-        let marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner).get(&group).copied();
+        let marked = self.marked.lock().get(&group).copied();
         view.placement.get(&group).is_some_and(|placed| placed.row.switching && marked == Some((term, placed.revision)))
     }
 
@@ -44,7 +43,7 @@ impl Reconciler {
         };
         self.meta_store.write(change.into_iter().collect()).await?;
         if let Some(placed) = self.directory.view().placement.get(&group).filter(|placed| placed.row.switching) {
-            let mut marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut marked = self.marked.lock();
             marked.insert(group, (term, placed.revision));
         }
         Ok(())
@@ -135,21 +134,17 @@ impl Reconciler {
         let group = hosted.group.id();
         let why = self.directory.view().placement_of(group).map(reason);
         tracing::info!(%group, present = ?status.voters.keys(), ?wanted, why, "replacing voters");
-        self.changing().insert(group, status.term);
+        self.changing.lock().insert(group, status.term);
         let changed = hosted.group.change_voters(wanted, keep_old).await;
         // Only a response proves that the change is no longer in flight. A step that times out never gets here, so the
         // entry stays.
-        self.changing().remove(&group);
+        self.changing.lock().remove(&group);
         changed
     }
 
     /// Whether this leader has proposed a voter change in this term and has not received a response.
     pub(super) fn may_be_changing(&self, group: GroupId, status: &GroupStatus) -> bool {
-        self.changing().get(&group) == Some(&status.term)
-    }
-
-    pub(super) fn changing(&self) -> MutexGuard<'_, BTreeMap<GroupId, u64>> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changing.lock().get(&group) == Some(&status.term)
     }
 
     /// Whether a voter change is safe: a quorum of the new voters is alive, and the number of live voters does not

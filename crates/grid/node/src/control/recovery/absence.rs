@@ -6,8 +6,9 @@ use crate::cluster::directory::Directory;
 use crate::replicas::hosting::Hosting;
 use keystead_base::clock::{self, Instant};
 use keystead_base::types::{GroupId, NodeId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Polling interval.
@@ -33,12 +34,12 @@ impl Absence {
         if self.directory.is_alive(node) {
             return Duration::ZERO;
         }
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied();
+        let seen = self.seen.lock().get(&node).copied();
         seen.unwrap_or(self.begun).elapsed()
     }
 
     pub(crate) fn forget(&self, node: NodeId) {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.seen.lock().remove(&node);
     }
 
     /// Polls periodically. Runs until the future is dropped.
@@ -48,7 +49,7 @@ impl Absence {
             tick.tick().await;
             let now = Instant::now();
             {
-                let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut seen = self.seen.lock();
                 seen.extend(self.directory.live().keys().map(|node| (*node, now)));
             }
             let lost_quorum = self.lost_quorum();

@@ -28,8 +28,9 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId, PartitionId, ReplicaId};
 use keystead_meta::{self as meta, Loss};
 use keystead_net::peer::{Lane, PeerTransport};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for one request to another peer.
@@ -77,7 +78,7 @@ impl Recover {
     /// # Errors
     /// If a live peer does not respond; the error of the last attempt.
     pub async fn recover(self: &Arc<Self>, accept: bool) -> Result<RecoveryReport> {
-        if accept && let Some(error) = self.failed.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if accept && let Some(error) = self.failed.lock().take() {
             return Err(error);
         }
         let survey = self.survey_grid().await?;
@@ -90,7 +91,7 @@ impl Recover {
             let Ok(_one) = recovery.one.try_lock() else { return };
             if let Err(error) = recovery.run_recovery_step(survey).await {
                 tracing::warn!(%error, "could not force-recover the lost groups yet");
-                *recovery.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                *recovery.failed.lock() = Some(error);
             }
         });
         Ok(report)

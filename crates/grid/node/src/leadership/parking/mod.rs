@@ -28,9 +28,10 @@ use keystead_base::types::{GroupId, NodeId, ReplicaId};
 use keystead_net::peer::{Lane, PeerEvent, PeerIdentity, PeerTransport};
 use keystead_partition::rows;
 use keystead_raft::Reason;
+use parking_lot::Mutex;
 use rules::{LiveNodes, ParkDecision, Role, may_follow, to_agree};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -92,10 +93,6 @@ impl Parking {
         Parking { directory, hosting, transport, elections, config, roles: Mutex::default() }
     }
 
-    fn roles(&self) -> MutexGuard<'_, BTreeMap<GroupId, Role>> {
-        self.roles.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn live_nodes(&self) -> Arc<LiveNodes> {
         Arc::new(self.directory.live().iter().map(|(node, peer)| (*node, peer.incarnation)).collect())
     }
@@ -140,7 +137,7 @@ impl Parking {
     /// Checks the assumptions of each parked replica against the currently live nodes.
     fn check_parked(&self) {
         let live_nodes = self.live_nodes();
-        let mut roles = self.roles();
+        let mut roles = self.roles.lock();
         roles.retain(|group, role| {
             let Some(hosted) = self.hosting.get(*group).filter(|hosted| hosted.group.is_parked()) else { return false };
             match role.check(&live_nodes) {
@@ -161,7 +158,7 @@ impl Parking {
     /// Suspects all leaders on a node, because a connection to it has broken.
     fn suspect_leaders_on(&self, node: NodeId) {
         let follows = |role: &Role| matches!(role, Role::Following { leader, .. } if *leader == node);
-        for (group, _) in self.roles().iter().filter(|(_, role)| follows(role)) {
+        for (group, _) in self.roles.lock().iter().filter(|(_, role)| follows(role)) {
             self.hosting.suspects.raise(*group);
         }
     }
@@ -225,7 +222,7 @@ impl Parking {
         };
         let agreed = futures::future::join_all(asked.into_iter().map(ask)).await;
         let agreed: BTreeSet<(GroupId, ReplicaId)> = agreed.into_iter().flatten().collect();
-        let mut roles = self.roles();
+        let mut roles = self.roles.lock();
         let mut parked = 0;
         for Candidate { hosted, acts, others } in candidates {
             let group = hosted.group.id();
@@ -251,7 +248,7 @@ impl Parking {
                 return false;
             }
             // Do both under the lock, so that every parked replica is seen to have a role.
-            let mut roles = self.roles();
+            let mut roles = self.roles.lock();
             roles.insert(asked.group, Role::Following { leader: from.0, incarnation: from.1 });
             hosted.group.park(acts)
         };
@@ -308,7 +305,7 @@ impl Parking {
     /// campaign order wakes first, and the others only if its campaign has not woken them.
     async fn campaign(&self, failed_node: NodeId, mut groups: Vec<GroupId>) {
         // From now on these replicas no longer rely on a leader, and may also vote for others.
-        self.roles().retain(|group, _| !groups.contains(group));
+        self.roles.lock().retain(|group, _| !groups.contains(group));
         for rank in 0.. {
             groups.retain(|group| {
                 let Some(hosted) = self.hosting.get(*group).filter(|hosted| hosted.group.is_parked()) else {
@@ -332,7 +329,7 @@ impl Parking {
     /// Whether the local replica is parked and either leads or still trusts its leader. No other replica may take over
     /// the group then.
     pub fn trusts_leader(&self, group: GroupId) -> bool {
-        let roles = self.roles();
+        let roles = self.roles.lock();
         roles.contains_key(&group) && self.hosting.get(group).is_some_and(|hosted| hosted.group.is_parked())
     }
 

@@ -1,7 +1,7 @@
 //! The peer as a connection's session sees it.
 
 use super::{Connection, KEPT_BUFFER_BYTES};
-use crate::redis::dispatch::{lock, request, unexpected};
+use crate::redis::dispatch::{request, unexpected};
 use crate::redis::peers::Wait;
 use crate::redis::turns::away;
 use bytes::Bytes;
@@ -226,7 +226,7 @@ impl Host for Connection {
     }
 
     fn take_messages(&mut self, out: &mut Vec<u8>) {
-        let (messages, _) = std::mem::take(&mut *lock(&self.inbox.messages));
+        let (messages, _) = std::mem::take(&mut *self.inbox.messages.lock());
         if !messages.is_empty() && self.login.allows(Role::Read) {
             messages.iter().for_each(|message| out.extend_from_slice(message));
         }

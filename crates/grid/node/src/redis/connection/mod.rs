@@ -2,7 +2,7 @@
 
 mod host;
 
-use super::dispatch::{Round, lock};
+use super::dispatch::Round;
 use super::login::Login;
 use super::{DEADLINE, Server};
 use bytes::{Bytes, BytesMut};
@@ -14,8 +14,9 @@ use keystead_resp::hub::Mailbox;
 use keystead_resp::parser::Parser;
 use keystead_resp::reply::Reply;
 use keystead_resp::session::{Host, Role, Session};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::Notify;
@@ -48,7 +49,7 @@ struct Inbox {
 
 impl Mailbox for Inbox {
     fn push(&self, message: Bytes) {
-        let mut queued = lock(&self.messages);
+        let mut queued = self.messages.lock();
         queued.1 += message.len();
         if queued.1 > MAX_MESSAGE_BYTES {
             tracing::warn!("a Redis subscriber is disconnected: it has not read 32 MiB of messages");

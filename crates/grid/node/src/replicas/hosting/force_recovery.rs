@@ -9,7 +9,7 @@ use keystead_partition::{ReplicaMachine, ReplicaState};
 use keystead_raft::{LogStore, only_voter};
 use keystead_storage::backend::ReplicaKey;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 impl Hosting {
     /// Starts `replica` as the only voter of its group, with the state and all log entries of the replica `from`.
@@ -36,7 +36,7 @@ impl Hosting {
         let hosted = Arc::new(self.start(group, replica).await?);
         // A no-op if existing state was taken over.
         hosted.group.initialize(BTreeMap::from([(replica, self.parts.directory.me())])).await?;
-        self.hosted.write().unwrap_or_else(PoisonError::into_inner).insert(group, hosted.clone());
+        self.hosted.write().insert(group, hosted.clone());
         Ok(hosted)
     }
 

@@ -20,9 +20,10 @@ use keystead_raft::network::{GroupNetwork, IncomingSnapshots, RaftNetworkConfig,
 use keystead_raft::{Confirmer, Group, GroupConfig, Leadership, LogStore, TICK_INTERVAL};
 use keystead_storage::backend::{ReplicaKey, StateBackend};
 use keystead_storage::log::{GroupLog, SharedLog};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -167,7 +168,7 @@ impl Hosting {
 
     /// The local replica of a group, if there is one.
     pub fn get(&self, group: GroupId) -> Option<Arc<Hosted>> {
-        self.hosted.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        self.hosted.read().get(&group).cloned()
     }
 
     /// Whether a replica has all rows of some moment. A follower of a child may still be applying its parents' rows.
@@ -177,7 +178,7 @@ impl Hosting {
 
     /// All replicas, by group.
     pub fn all(&self) -> Vec<(GroupId, Arc<Hosted>)> {
-        let hosted = self.hosted.read().unwrap_or_else(PoisonError::into_inner);
+        let hosted = self.hosted.read();
         hosted.iter().map(|(group, hosted)| (*group, hosted.clone())).collect()
     }
 
@@ -190,7 +191,7 @@ impl Hosting {
 
     /// The replicas that are not parked. Only these can need periodic work without an external event.
     pub fn awake(&self) -> Vec<(GroupId, Arc<Hosted>)> {
-        let hosted = self.hosted.read().unwrap_or_else(PoisonError::into_inner);
+        let hosted = self.hosted.read();
         let awake = hosted.iter().filter(|(_, hosted)| !hosted.group.is_parked());
         awake.map(|(group, hosted)| (*group, hosted.clone())).collect()
     }
@@ -213,7 +214,7 @@ impl Hosting {
             self.retire_id(group, old).await?;
         }
         let hosted = Arc::new(self.start(group, replica).await?);
-        self.hosted.write().unwrap_or_else(PoisonError::into_inner).insert(group, hosted.clone());
+        self.hosted.write().insert(group, hosted.clone());
         Ok(hosted)
     }
 
@@ -294,12 +295,12 @@ impl Hosting {
         let replica = hosted.group.replica();
         self.stop(group).await;
         let hosted = Arc::new(self.start(group, replica).await?);
-        self.hosted.write().unwrap_or_else(PoisonError::into_inner).insert(group, hosted);
+        self.hosted.write().insert(group, hosted);
         Ok(())
     }
 
     async fn stop(&self, group: GroupId) {
-        let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        let hosted = self.hosted.write().remove(&group);
         if let Some(hosted) = hosted {
             hosted.executor.stop();
             hosted.state.end_soon();

@@ -11,8 +11,9 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::{GroupId, NodeId};
 use keystead_net::peer::{Lane, LongCall, PeerTransport};
 use keystead_raft::network::RaftTransport;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -42,7 +43,7 @@ impl Gate {
     }
 
     pub(super) fn is_confirmed_by(&self, node: NodeId) -> bool {
-        self.is_first_start || self.confirmed.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        self.is_first_start || self.confirmed.read().contains(&node)
     }
 
     /// Waits until Raft's messages may be exchanged with `node`.
@@ -61,7 +62,7 @@ impl Gate {
     }
 
     async fn confirm(&self, node: NodeId) -> Result<()> {
-        let turn = self.asking.lock().unwrap_or_else(PoisonError::into_inner).entry(node).or_default().clone();
+        let turn = self.asking.lock().entry(node).or_default().clone();
         let asked = clock::timeout(REQUEST_TIMEOUT + self.transport.round_trip(node) * 4, async {
             let _turn = turn.lock().await;
             if self.is_confirmed_by(node) { Ok(()) } else { self.ask(node).await }
@@ -80,13 +81,13 @@ impl Gate {
             self.transport.call(node, Lane::Control, GroupId::META, kind::WITNESS, Bytes::new(), REQUEST_TIMEOUT);
         let seen: Seen = wire::decode(&call.await?)?;
         self.judge(seen.sightings)?;
-        self.confirmed.write().unwrap_or_else(PoisonError::into_inner).insert(node);
+        self.confirmed.write().insert(node);
         Ok(())
     }
 
     pub(crate) fn forget(&self, node: NodeId) {
-        self.confirmed.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
-        self.asking.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.confirmed.write().remove(&node);
+        self.asking.lock().remove(&node);
     }
 
     /// Raises the alarm if the directory lacks one of these.

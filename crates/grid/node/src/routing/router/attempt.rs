@@ -10,7 +10,7 @@ use crate::routing::availability::group_name;
 use crate::routing::spans;
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::flow::{Backoff, lock};
+use keystead_base::flow::Backoff;
 use keystead_base::types::{AckLevel, GroupId, MapDescriptor, NodeId, Reply, Request, Served};
 use keystead_net::peer::Lane;
 use keystead_partition::View;
@@ -90,7 +90,7 @@ impl Router {
             };
         }
         let me = self.directory.me();
-        if let Some(node) = self.leaders().get(&group).filter(|node| **node != me) {
+        if let Some(node) = self.leaders.lock().get(&group).filter(|node| **node != me) {
             return Route::There(*node);
         }
         let view = self.directory.view();
@@ -131,7 +131,7 @@ impl Router {
                 let span = spans::attempt("forward", Kind::Client, group, request);
                 // A write may wait for the batch before it, and then needs a round trip of its own.
                 let time = tries.time() + self.hosting.parts.transport.round_trip(node) * 2;
-                let is_patient = tries.needs_all_time || lock(&self.budget).is_spent(Instant::now());
+                let is_patient = tries.needs_all_time || self.budget.lock().is_spent(Instant::now());
                 let time = if is_patient { left } else { left.min(time) };
                 tries.had_all_time = time == left;
                 let answer = tokio::select! {
@@ -142,9 +142,9 @@ impl Router {
                     }
                 };
                 match &answer {
-                    Ok(_) => lock(&self.budget).earn(),
+                    Ok(_) => self.budget.lock().earn(),
                     Err(error) if error.code == Code::DeadlineExceeded => {
-                        lock(&self.budget).spend(Instant::now());
+                        self.budget.lock().spend(Instant::now());
                     }
                     Err(_) => {}
                 }

@@ -6,10 +6,11 @@
 
 use keystead_base::clock::{self, Instant};
 use keystead_base::error::{Code, Error, Result};
-use keystead_base::flow::{ServiceTime, check_wait, lock};
+use keystead_base::flow::{ServiceTime, check_wait};
 use keystead_base::types::GroupId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -70,7 +71,7 @@ impl Forwards {
         expires: Instant,
     ) -> Result<Option<OwnedSemaphorePermit>> {
         let mut permit = std::pin::pin!(permits.acquire_owned());
-        let stalls_at = || lock(&self.queues).get(&group).map(|queue| queue.moved_at + STALLED);
+        let stalls_at = || self.queues.lock().get(&group).map(|queue| queue.moved_at + STALLED);
         while let Some(until) = stalls_at().filter(|at| Instant::now() < *at) {
             match clock::timeout_at(until.min(expires), &mut permit).await {
                 Ok(permit) => return Ok(permit.ok()),
@@ -82,7 +83,7 @@ impl Forwards {
     }
 
     fn join(&self, group: GroupId, expires: Instant) -> Result<Arc<Semaphore>> {
-        let (now, mut queues) = (Instant::now(), lock(&self.queues));
+        let (now, mut queues) = (Instant::now(), self.queues.lock());
         let queue = queues.entry(group).or_insert_with(|| Queue {
             permits: Arc::new(Semaphore::new(self.at_once)),
             requests: 0,
@@ -109,7 +110,7 @@ impl Place<'_> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        let mut queues = lock(&self.forwards.queues);
+        let mut queues = self.forwards.queues.lock();
         let Some(queue) = queues.get_mut(&self.group) else { return };
         queue.requests -= 1;
         if self.is_served && self.permit.is_some() {
@@ -148,7 +149,7 @@ mod tests {
             forwards.enter(group, Instant::now() + within).await.map(drop)
         };
         let (_, ended) = tokio::join!(join_all((0..100).map(forward)), last);
-        assert!(lock(&forwards.queues).is_empty());
+        assert!(forwards.queues.lock().is_empty());
         ended
     }
 

@@ -26,9 +26,10 @@ use keystead_meta::MetaView;
 use keystead_net::peer::AddressBook;
 use keystead_partition::check_key;
 use keystead_wire::{Stamped, Stamper};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -109,10 +110,6 @@ impl Router {
         self.stamper.stamp(self.time(), reach)
     }
 
-    fn leaders(&self) -> std::sync::MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until no requests are in flight or the timeout expires.
     pub async fn settled(&self, at_most: Duration) {
         let mut in_flight = self.in_flight.subscribe();
@@ -128,12 +125,12 @@ impl Router {
 
     /// Caches the leader of a group without a local replica.
     pub fn note_leader(&self, group: GroupId, leader: NodeId) {
-        self.leaders().insert(group, leader);
+        self.leaders.lock().insert(group, leader);
     }
 
     /// Drops the cached leader of a group, because a peer reported that it is stale.
     pub fn forget_leader(&self, group: GroupId) {
-        self.leaders().remove(&group);
+        self.leaders.lock().remove(&group);
     }
 
     /// The node that leads a group or, if that is unknown, a live replica's node that will know the leader.
@@ -149,7 +146,7 @@ impl Router {
         match self.member_here(group).filter(|hosted| !hosted.group.has_stopped()) {
             Some(hosted) => hosted.leadership().leader.map(|(_, node)| node),
             // A hint that names this peer is from before its replica moved away.
-            None => self.leaders().get(&group).copied().filter(|node| *node != self.directory.me()),
+            None => self.leaders.lock().get(&group).copied().filter(|node| *node != self.directory.me()),
         }
     }
 

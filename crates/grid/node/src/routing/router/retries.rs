@@ -112,7 +112,7 @@ impl Router {
             if (full || error.code == Code::TaskNotCarried && !unsure) && Instant::now() >= leader_move_deadline {
                 return Err(error);
             }
-            self.leaders().remove(&group);
+            self.leaders.lock().remove(&group);
             let known = error.leader.as_deref().and_then(|leader| leader.parse().ok());
             if let Some(leader) = known {
                 self.note_leader(group, leader);

@@ -7,7 +7,7 @@
 use super::super::BoxedJob;
 use super::super::run::{Ended, Run};
 use super::super::tasks::TaskGroup;
-use super::super::transactions::{Finished, guard};
+use super::super::transactions::Finished;
 use super::super::turn::Turn;
 use super::unit::{BUSY, Database, Executed, Interrupt, OVER_BUDGET, error_text, too_slow};
 use super::{Local, Tried};
@@ -19,10 +19,10 @@ use keystead_base::types::{MapDescriptor, Slot};
 use keystead_resp::Environment;
 use keystead_resp::limits::MAX_READ_BYTES;
 use keystead_resp::unit::{Unit, VERSION};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::pin::pin;
-use std::sync::Mutex;
 use std::time::Duration;
 
 /// Longer than for a task, because a script may have to begin again.
@@ -39,7 +39,7 @@ impl Uses {
     /// Returns whether the unit names the slot.
     pub(super) fn note(&self, slot: Slot) -> bool {
         let is_named = self.named.binary_search(&slot).is_ok();
-        guard(&self.others).extend((!is_named).then_some(slot));
+        self.others.lock().extend((!is_named).then_some(slot));
         is_named
     }
 }
@@ -122,7 +122,7 @@ impl Run {
         let job = move || {
             let _running = running;
             let local = Local { view: &view, slots: &slots, direct: &direct, uses: Some(&uses) };
-            (local.execute(database, &environment, &unit), std::mem::take(&mut *guard(&uses.others)))
+            (local.execute(database, &environment, &unit), std::mem::take(&mut *uses.others.lock()))
         };
         let (threads, limit) = (self.replica.threads.clone(), self.config.task_deadline);
         let outcome = async move {

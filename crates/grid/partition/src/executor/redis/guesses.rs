@@ -1,14 +1,14 @@
 //! What a run of units assumes about the rows that are not fetched yet, and whether that was right.
 
 use super::pages::is_page;
-use crate::executor::transactions::guard;
 use crate::state::expiry::is_expired;
 use crate::state::indexes::Indexes;
 use bytes::Bytes;
 use keystead_base::types::StoredValue;
 use keystead_transactions::Fetched;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// After a wrong guess without locks, so many batches lock their declared keys first.
 const PAUSE: u32 = 8;
@@ -31,23 +31,23 @@ pub(in crate::executor) struct Recent {
 
 impl Recent {
     pub(super) fn written(&self) -> Arc<Rows> {
-        guard(&self.written).clone()
+        self.written.lock().clone()
     }
 
     pub(super) fn remember(&self, written: Rows) {
         let bytes: usize = written.iter().map(|(row, value)| row.len() + value.as_ref().map_or(0, Bytes::len)).sum();
-        *guard(&self.written) = Arc::new(if bytes <= MAX_RECENT_BYTES { written } else { Rows::new() });
+        *self.written.lock() = Arc::new(if bytes <= MAX_RECENT_BYTES { written } else { Rows::new() });
     }
 
     /// Whether the next batch is to run before it has any lock.
     pub(super) fn take_turn(&self) -> bool {
-        let mut pause = guard(&self.pause);
+        let mut pause = self.pause.lock();
         let next = pause.saturating_sub(1);
         std::mem::replace(&mut *pause, next) == 0
     }
 
     pub(super) fn pause(&self) {
-        *guard(&self.pause) = PAUSE;
+        *self.pause.lock() = PAUSE;
     }
 }
 

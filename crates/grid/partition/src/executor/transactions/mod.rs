@@ -15,7 +15,6 @@ mod written;
 pub(super) use draft::Draft;
 pub(super) use home::Work;
 pub(super) use slow::Finished;
-pub(super) use task::guard;
 
 use super::port::{Commit, Waiter};
 use super::run::{Ended, Run, Waiting};

@@ -52,7 +52,7 @@ impl Run {
         }
         if is_own {
             let has_tasks = Arc::strong_count(&self.transactions.locked_view) > 1;
-            *super::task::guard(&self.transactions.locked_view) = has_tasks.then(|| self.view.clone());
+            *self.transactions.locked_view.lock() = has_tasks.then(|| self.view.clone());
         }
         let waiting = Waiting { job, body: granted.and_then(|granted| step_reply(&Some(granted))) };
         // The transaction's own reply follows everything that this run has shown it.

@@ -13,15 +13,12 @@ use keystead_base::error::{Code, Error, Result};
 use keystead_base::types::transaction::Outcome;
 use keystead_base::types::{MapDescriptor, MapId, ReplyBody, Slot, StoredValue};
 use keystead_transactions::{Attempt, Fetched, Writes};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// The executor's view when it last locked slots for an attempt of its own. Locked rows do not change, so it shows
 /// them as they are.
 pub(super) type LockedView = Mutex<Option<View>>;
-
-pub(in crate::executor) fn guard<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 pub(in crate::executor) struct TaskPlan {
     /// The further keys and their conditions.
@@ -46,7 +43,7 @@ impl SlotView for Slots {
         let map = self.view.named(map)?;
         let row = rows::map_row(slot, map.id, key);
         let Some(value) = Draft::new(&self.fetched).get(&row) else {
-            guard(&self.missing).push((map, row));
+            self.missing.lock().push((map, row));
             return Err(Error::new(Code::NotReady, "the entry is not fetched yet; the task will run again"));
         };
         value.map(|value| StoredValue::decode(&value)).transpose()
@@ -82,7 +79,7 @@ impl TaskPlan {
         }
         loop {
             let (fetched, now_ms) = (attempt.fetched().clone(), attempt.fetched().time.ms());
-            let view = guard(&self.view).as_ref().map(|view| view.at(now_ms));
+            let view = self.view.lock().as_ref().map(|view| view.at(now_ms));
             let view =
                 view.ok_or_else(|| Error::new(Code::NoLeader, "the leader of the task's partition has changed"))?;
             let slots = Arc::new(Slots { own: self.call.slot, view, fetched, missing: Mutex::default() });
@@ -91,7 +88,7 @@ impl TaskPlan {
             let mut ran = self.runner.run_until_slow(slots.clone(), calls, &[true]).await;
             let outcome = OptionFuture::from(ran.slow).await.or(ran.outcomes.pop());
             let outcome = outcome.ok_or_else(|| Error::internal("a task has no outcome"))?;
-            let missing = std::mem::take(&mut *guard(&slots.missing));
+            let missing = std::mem::take(&mut *slots.missing.lock());
             if !missing.is_empty() {
                 missing.iter().for_each(|(map, _)| attempt.use_map(map.clone()));
                 attempt.fetch(Vec::from_iter(missing.into_iter().map(|(_, row)| row))).await?;

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::Result;
 use keystead_raft::LogId;
-use std::sync::PoisonError;
 
 pub(super) type Write<'a> = (&'a [u8], Option<&'a [u8]>);
 
@@ -90,7 +89,7 @@ impl ReplicaState {
             true => run_on(&self.threads, ThreadKind::Backend, move || lookup.finish(false)).await.and_then(|it| it),
             false => lookup.finish(false),
         };
-        *self.prepared.lock().unwrap_or_else(PoisonError::into_inner) = found.ok().map(|found| (log_id, found));
+        *self.prepared.lock() = found.ok().map(|found| (log_id, found));
     }
 
     /// Returns whether the entry took effect. Only the caller changes the rows, so they stay as they were looked up.
@@ -102,7 +101,7 @@ impl ReplicaState {
     ) -> Result<bool> {
         self.check()?;
         let writes = writes_of(entry);
-        let prepared = self.prepared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let prepared = self.prepared.lock().take();
         let before = match prepared.filter(|(of, _)| *of == log_id) {
             Some((_, before)) => before,
             None => {

@@ -11,9 +11,10 @@ use super::run::{Span, corrupt, decode_value};
 use bytes::Bytes;
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 pub(super) struct RunIndex {
     database: Box<dyn StateBackend>,
@@ -41,12 +42,6 @@ struct IndexedRun {
     first_rows: Vec<Box<[u8]>>,
 }
 
-impl Replica {
-    fn served(&self) -> RwLockReadGuard<'_, Option<Vec<Arc<IndexedRun>>>> {
-        self.served.read().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 fn block_key(id: u64, number: usize) -> Bytes {
     [id.to_be_bytes(), (number as u64).to_be_bytes()].concat().into()
 }
@@ -57,19 +52,19 @@ impl RunIndex {
     }
 
     fn replica(&self, key: ReplicaKey) -> Arc<Replica> {
-        self.replicas.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().clone()
+        self.replicas.lock().entry(key).or_default().clone()
     }
 
     /// The number of the checkpoint that follows the served runs.
     pub(super) fn next(&self, key: ReplicaKey) -> u64 {
-        self.replica(key).served().iter().flatten().next_back().map_or(0, |run| run.span.last + 1)
+        self.replica(key).served.read().iter().flatten().next_back().map_or(0, |run| run.span.last + 1)
     }
 
     /// Serves the replica's current runs. After an error the previous ones are still served, and must not be removed.
     pub(super) fn update(&self, files: &RunFiles, key: ReplicaKey) -> Result<()> {
         let replica = self.replica(key);
-        let mut unused = replica.unused.lock().unwrap_or_else(PoisonError::into_inner);
-        let (old, mut new) = (replica.served().clone().unwrap_or_default(), Vec::new());
+        let mut unused = replica.unused.lock();
+        let (old, mut new) = (replica.served.read().clone().unwrap_or_default(), Vec::new());
         let indexed = files.chain(key)?.into_iter().try_for_each(|span| {
             new.push(match old.iter().find(|run| run.span == span) {
                 Some(run) => run.clone(),
@@ -80,7 +75,7 @@ impl RunIndex {
         let (kept, dropped) = if indexed.is_ok() { (&new, &old) } else { (&old, &new) };
         let dropped = dropped.iter().filter(|run| kept.iter().all(|kept| kept.id != run.id));
         unused.extend(dropped.map(|run| (run.id, run.first_rows.len())));
-        indexed.map(|()| *replica.served.write().unwrap_or_else(PoisonError::into_inner) = Some(new))
+        indexed.map(|()| *replica.served.write() = Some(new))
     }
 
     /// Reads and verifies a run, and writes its blocks to the database.
@@ -120,13 +115,13 @@ impl RunIndex {
     /// Each row's value in the newest run that has the row.
     pub(super) fn get_many(&self, files: &RunFiles, key: ReplicaKey, rows: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         let replica = self.replica(key);
-        if replica.served().is_none() {
+        if replica.served.read().is_none() {
             self.update(files, key)?;
         }
         let mut values = vec![None; rows.len()];
         let mut wanted: Vec<usize> = (0..rows.len()).collect();
         wanted.sort_unstable_by_key(|at| &rows[*at]);
-        let served = replica.served();
+        let served = replica.served.read();
         for run in served.iter().flatten().rev() {
             let mut lookup = Lookup { database: &*self.database, files, key, run, open: None, block: None, page: None };
             for at in std::mem::take(&mut wanted) {
@@ -140,7 +135,7 @@ impl RunIndex {
     }
 
     pub(super) fn remove(&self, key: ReplicaKey) -> Result<()> {
-        self.replicas.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+        self.replicas.lock().remove(&key);
         self.database.remove(key)
     }
 }

@@ -21,10 +21,11 @@ use bytes::Bytes;
 use files::RunFiles;
 use index::RunIndex;
 use keystead_base::error::{Code, Error, Result};
+use parking_lot::Mutex;
 use run::{Metas, Span};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Checkpoints in synced files, optionally with an index that finds single rows.
 pub struct DurableBackend {
@@ -69,10 +70,6 @@ impl DurableBackend {
         self.compact(key)
     }
 
-    fn wanting_all(&self) -> MutexGuard<'_, BTreeSet<ReplicaKey>> {
-        self.wanting_all.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn update_index(&self, key: ReplicaKey) -> Result<()> {
         self.index.as_ref().map_or(Ok(()), |index| index.update(&self.files, key))
     }
@@ -104,7 +101,7 @@ impl StateBackend for DurableBackend {
     }
 
     fn wants_all(&self, key: ReplicaKey) -> bool {
-        self.wanting_all().contains(&key)
+        self.wanting_all.lock().contains(&key)
     }
 
     fn get_many(&self, key: ReplicaKey, rows: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
@@ -127,7 +124,7 @@ impl StateBackend for DurableBackend {
         };
         let meta = (!chain.is_empty()).then(read).transpose()?;
         self.update_index(key)?;
-        self.wanting_all().remove(&key);
+        self.wanting_all.lock().remove(&key);
         Ok(meta)
     }
 
@@ -157,7 +154,7 @@ impl StateBackend for DurableBackend {
                         writer.push(&row.map(|(row, value)| (row, Some(value)))?)?;
                     }
                     // After a failure from here on, the files may hold a snapshot that the replica did not install.
-                    self.wanting_all().insert(key);
+                    self.wanting_all.lock().insert(key);
                 }
                 Rows::Changed(changes) => {
                     for change in changes {
@@ -171,15 +168,15 @@ impl StateBackend for DurableBackend {
             // Otherwise each retry would add a file, on a disk that is probably full.
             drop(self.files.remove_run(key, span));
             if error.code == Code::CorruptLog {
-                self.wanting_all().insert(key);
+                self.wanting_all.lock().insert(key);
             }
         })?;
-        self.wanting_all().remove(&key);
+        self.wanting_all.lock().remove(&key);
         match self.compact(key) {
             // Returning an error would stop the replica, whose rows in RAM may be the only intact local copy. If a
             // damaged row has left RAM, the next checkpoint fails and does stop it.
             Err(error) if error.code == Code::CorruptLog => {
-                self.wanting_all().insert(key);
+                self.wanting_all.lock().insert(key);
                 tracing::error!(%key, %error, "a checkpoint file is damaged; the next checkpoint writes all rows");
             }
             Err(error) => tracing::warn!(%key, %error, "checkpoint files were not merged; the next checkpoint retries"),
@@ -189,10 +186,10 @@ impl StateBackend for DurableBackend {
     }
 
     fn remove(&self, key: ReplicaKey) -> Result<()> {
-        self.wanting_all().insert(key);
+        self.wanting_all.lock().insert(key);
         self.files.remove(key)?;
         self.index.as_ref().map_or(Ok(()), |index| index.remove(key))?;
-        self.wanting_all().remove(&key);
+        self.wanting_all.lock().remove(&key);
         Ok(())
     }
 

@@ -43,10 +43,10 @@ use config::sled_error;
 use format::{AHEAD, CATALOGUE, META, ROW, ROWS_PREFIX};
 use keystead_base::error::{Code, Error, Result};
 use keystead_base::failpoint;
+use parking_lot::{Mutex, MutexGuard};
 use sled::{Batch, Db, Tree};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Checkpoints in a sled database. They do not survive a power loss; see [`DurableBackend`](super::DurableBackend).
 pub struct SledBackend {
@@ -144,7 +144,7 @@ impl SledBackend {
     }
 
     fn open_trees(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, (u64, Tree)>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// The tree that a replica's rows are read from.

@@ -5,12 +5,12 @@
 use super::message::{Generation, Message, encode_frame};
 use super::news::News;
 use crate::cluster::{Call, Cluster};
-use crate::lock;
 use keystead_base::clock;
 use keystead_base::types::NodeId;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A frame is closed when it has this many bytes.
@@ -57,7 +57,7 @@ impl Link {
     }
 
     pub fn send(self: &Arc<Self>, message: Message) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.bytes < MAX_QUEUED_BYTES {
             queue.bytes += message.size();
             queue.messages.push_back(message);
@@ -85,14 +85,14 @@ impl Link {
                 tracing::debug!(%error, node = %self.node, "a pipeline's frame was not delivered");
                 self.failed.store(true, Relaxed);
                 self.news.note_change();
-                *lock(&self.queue) = Queue { is_sending: true, ..Queue::default() };
+                *self.queue.lock() = Queue { is_sending: true, ..Queue::default() };
                 clock::sleep(PAUSE_AFTER_FAILURE).await;
             }
         }
     }
 
     fn next_frame(&self) -> Option<Vec<Message>> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let (mut messages, mut bytes) = (Vec::new(), 0);
         while bytes < FRAME_BYTES
             && let Some(message) = queue.messages.pop_front()

@@ -88,6 +88,11 @@ pub trait Connector: Sync {
         false
     }
 
+    /// Whether an insert needs the watermark to know when to commit.
+    fn commits_by_watermark(&self, _table: &Table) -> bool {
+        false
+    }
+
     /// Looks rows up by pairs of an input's column and the table's.
     fn lookup(&self, table: &Table, _keys: &[(usize, usize)]) -> Result<Lookup> {
         Err(unable(table, "used in a lookup join"))

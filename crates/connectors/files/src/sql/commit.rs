@@ -21,7 +21,7 @@ pub(super) const OPTIONS: [&str; 8] = [TRIGGER, DELAY, ZONE, POLICY, NAME, EXTRA
 const MAX_NAME_BYTES: usize = 64;
 
 /// Whether an insert into this table needs the watermark.
-pub fn commits_by_watermark(table: &Table) -> bool {
+pub(super) fn commits_by_watermark(table: &Table) -> bool {
     matches!(Commit::new(table), Ok(Some(Commit { time: Some(_), .. })))
 }
 

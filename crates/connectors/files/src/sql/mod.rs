@@ -13,7 +13,6 @@ mod rolling;
 mod sink;
 mod text;
 
-pub use commit::commits_by_watermark;
 pub use rolling::rolls_files;
 
 use crate::{FileOptions, ToFiles};
@@ -180,6 +179,10 @@ impl Connector for Filesystem {
 
     fn rolls_files(&self, table: &Table) -> bool {
         rolls_files(table)
+    }
+
+    fn commits_by_watermark(&self, table: &Table) -> bool {
+        commit::commits_by_watermark(table)
     }
 
     fn target(&self, table: &Table) -> Result<Target> {

@@ -24,6 +24,7 @@ use crate::planner::{self, Parameter, Tables, analyze_and_optimize};
 use crate::results::inserts;
 use crate::session::{Error, Objects, Result, Rows, Shared, is_streamed};
 use crate::syntax::{Create, Query};
+use crate::tables::CONNECTORS;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -102,7 +103,7 @@ impl Batch {
 
     /// Defines a view of the query.
     pub(crate) fn define(&self, create: &Create) -> Result<Entry> {
-        Ok(planner::define_with(create, &self.catalog, &self.functions, &self.state, &self.tables)?)
+        Ok(planner::define_with(create, &self.catalog, &self.functions, &self.state, &self.tables, CONNECTORS)?)
     }
 
     pub(crate) fn resolve(&self, query: &Query, parameters: &[Parameter]) -> Result<LogicalPlan> {

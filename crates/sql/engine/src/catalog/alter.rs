@@ -7,9 +7,16 @@ use crate::syntax::{
     Change, ColumnKind, Create, Definition, MAX_COLUMNS, Name, Place, TableSyntax, invalid, refuse, unknown,
 };
 use crate::tables::{managed, secrets::option_of};
+use keystead_sql_streaming::tables::Connectors;
 use keystead_stream::Result;
 
-pub(crate) fn altered(name: &Name, changes: &[Change], catalog: &Catalog, functions: &Functions) -> Result<Entry> {
+pub(crate) fn altered(
+    name: &Name,
+    changes: &[Change],
+    catalog: &Catalog,
+    functions: &Functions,
+    connectors: Connectors,
+) -> Result<Entry> {
     let (is_managed, is_map) = match catalog.find(name)? {
         Entry::Table(it) => (it.table.is_managed, managed::is_map(&it.table)),
         _ => (false, false),
@@ -18,10 +25,10 @@ pub(crate) fn altered(name: &Name, changes: &[Change], catalog: &Catalog, functi
         &TableSyntax { like: Some(Box::new((name.clone(), Vec::new()))), ..TableSyntax::default() },
         catalog,
     )?;
-    let defined = changes
-        .iter()
-        .try_for_each(|change| apply(&mut table, change.clone(), is_managed, is_map))
-        .and_then(|()| planner::define(&Create::replacing(name, Definition::Table(table)), catalog, functions));
+    let defined =
+        changes.iter().try_for_each(|change| apply(&mut table, change.clone(), is_managed, is_map)).and_then(|()| {
+            planner::define(&Create::replacing(name, Definition::Table(table)), catalog, functions, connectors)
+        });
     // The positions in stored expressions are not those of this statement.
     defined.map_err(|error| error.at(name.location()))
 }

@@ -8,6 +8,7 @@ use crate::functions::Functions;
 use crate::plan::Plan;
 use crate::planner::{self, Settings};
 use crate::syntax::{self, Statement};
+use crate::tables::CONNECTORS;
 use keystead_stream::engine::Kind::{self, Delete, Insert, UpdateAfter, UpdateBefore};
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, ErrorPolicy, Result, Timestamp};
@@ -20,8 +21,8 @@ fn plan(more_columns: &str, data: &str, query: &str) -> Result<Plan> {
     );
     let (mut catalog, functions) = (Catalog::default(), Functions::new());
     let Statement::Create(create) = &syntax::parse(&table)?[0] else { panic!("{table}") };
-    catalog.entries.insert("t".into(), planner::define(create, &catalog, &functions)?);
-    planner::plan(&syntax::parse(query)?[0], &catalog, &Settings::default(), &functions, &[])
+    catalog.entries.insert("t".into(), planner::define(create, &catalog, &functions, CONNECTORS)?);
+    planner::plan(&syntax::parse(query)?[0], &catalog, &Settings::default(), &functions, &[], CONNECTORS)
 }
 
 fn numbers(changes: Vec<(Kind, Vec<Value>)>) -> Vec<(Kind, Vec<i64>)> {

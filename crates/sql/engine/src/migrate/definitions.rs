@@ -41,7 +41,7 @@ mod tests {
     use crate::planner::{self, Settings};
     use crate::session::{Stored, job};
     use crate::syntax::{self, Statement};
-    use crate::tables::Table;
+    use crate::tables::{CONNECTORS, Table};
 
     /// What `SHOW CREATE TABLE` of 0.1.2 printed for its stored tables.
     const SHOWN: [(&str, &str); 3] = [
@@ -98,7 +98,7 @@ mod tests {
 
     fn defined(text: &str) -> Entry {
         let Statement::Create(create) = statement(text) else { panic!("not CREATE: {text}") };
-        planner::define(&create, &Catalog::default(), &Functions::default()).unwrap()
+        planner::define(&create, &Catalog::default(), &Functions::default(), CONNECTORS).unwrap()
     }
 
     #[test]
@@ -162,7 +162,8 @@ mod tests {
         };
 
         let insert = statement("INSERT INTO loose SELECT n, 1.5 FROM events");
-        let planned = planner::plan(&insert, &catalog, &Settings::default(), &Functions::default(), &[]).unwrap();
+        let planned =
+            planner::plan(&insert, &catalog, &Settings::default(), &Functions::default(), &[], CONNECTORS).unwrap();
         assert_eq!(tables(&plans[0]), tables(&planned));
         assert_eq!(plans[0].nodes.last().unwrap().columns, planned.nodes.last().unwrap().columns);
 

@@ -9,6 +9,7 @@ use crate::session::fingerprint::Job;
 use crate::session::job::{self, SavedPlan};
 use crate::session::tests::{Script, plan};
 use crate::syntax::Statement;
+use crate::tables::CONNECTORS;
 use serde_json::{Value as Json, json};
 
 const TABLES: &str = "
@@ -106,7 +107,8 @@ fn an_insert_with_its_saved_text_is_unchanged_beside_a_new_one() {
         let Script { statement, catalog, settings } = Script::parse(&script);
         let functions = Functions::default();
         let job = Job::new(&statement, &[], &catalog, &functions).unwrap();
-        let plan_alone = |insert: &Statement| planner::plan(insert, &catalog, &settings, &functions, &[]).ok();
+        let plan_alone =
+            |insert: &Statement| planner::plan(insert, &catalog, &settings, &functions, &[], CONNECTORS).ok();
         let fresh = plan(&script, Some(&saved));
         let expected = Vec::from_iter(is_unchanged.then_some((saved.nodes.len() - 1, fresh.nodes.len() - 1)));
         assert_eq!(legacy.unchanged_inserts(&saved, &job, &settings, &fresh, &plan_alone), expected, "{second}");

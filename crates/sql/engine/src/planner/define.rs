@@ -8,7 +8,8 @@ use crate::data::{Column, Details, SqlType};
 use crate::syntax::{
     ColumnKind, Create, Definition, Feature, Inherit, Name, Query, TableSyntax, invalid, refuse, unknown,
 };
-use crate::tables::{self, Table, secrets::option_of};
+use crate::tables::{Table, secrets::option_of};
+use keystead_sql_streaming::tables::{self, Connectors};
 use keystead_stream::Result;
 use std::collections::BTreeSet;
 
@@ -65,7 +66,7 @@ fn table(name: &Name, mut syntax: TableSyntax, environment: &Environment) -> Res
     check_distinct("option", &Vec::from_iter(options))?;
     check_distinct("key column", &syntax.primary_key)?;
     spelled::absorb(&mut syntax)?;
-    let table = connector_table(name, &syntax)?;
+    let table = connector_table(name, &syntax, environment.connectors)?;
     let types: Vec<SqlType> = table.columns.iter().map(|column| column.ty.clone()).collect();
     let mut columns = Vec::new();
     for (name, kind) in &syntax.columns {
@@ -94,7 +95,7 @@ fn table(name: &Name, mut syntax: TableSyntax, environment: &Environment) -> Res
     Ok(TableEntry { table, columns, watermark })
 }
 
-fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
+fn connector_table(name: &Name, syntax: &TableSyntax, connectors: Connectors) -> Result<Table> {
     let (mut columns, mut metadata_columns, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
     for (name, kind) in &syntax.columns {
         match kind {
@@ -137,7 +138,7 @@ fn connector_table(name: &Name, syntax: &TableSyntax) -> Result<Table> {
         is_single_row: false,
         distribution: syntax.distribution.clone(),
     };
-    tables::check(&table).map_err(|error| {
+    tables::check(&table, connectors).map_err(|error| {
         let mut quoted = error.cause().split(['`', '\'']).skip(1).step_by(2);
         let option = quoted
             .find_map(|word| syntax.options.iter().find(|(key, value)| option_of(&key.text) == word || value == word));

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
     self as df, AggregateUDF, EmptyRelation, HigherOrderUDF, LogicalPlan, Projection, ScalarUDF, TableSource, WindowUDF,
 };
 use datafusion::sql::planner::{NullOrdering, ParserOptions, SqlToRel};
+use keystead_sql_streaming::tables::Connectors;
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,6 +27,8 @@ pub(super) type Sources = BTreeMap<Vec<String>, Arc<dyn TableSource>>;
 pub(super) struct Environment {
     pub(super) state: SessionState,
     pub(super) functions: Functions,
+    /// Those of the tables that are read or written as streams.
+    pub(super) connectors: Connectors,
     pub(super) is_streaming: bool,
     types: Option<Arc<dyn TypePlanner>>,
 }
@@ -37,13 +40,19 @@ impl fmt::Debug for Environment {
 }
 
 impl Environment {
-    pub(super) fn streaming(functions: &Functions) -> Arc<Self> {
+    pub(super) fn streaming(functions: &Functions, connectors: Connectors) -> Arc<Self> {
         let mut builder = install(functions, default_session());
         markers::install(&mut builder);
         // `lower` knows the value of GROUPING() in each set, so it needs no bit arithmetic.
         builder.analyzer().get_or_insert_default().rules.retain(|rule| rule.name() != "resolve_grouping_function");
         let types = builder.type_planner().clone();
-        Arc::new(Environment { state: builder.build(), functions: functions.clone(), is_streaming: true, types })
+        Arc::new(Environment {
+            state: builder.build(),
+            functions: functions.clone(),
+            connectors,
+            is_streaming: true,
+            types,
+        })
     }
 
     pub(super) fn batch(state: &SessionState) -> Arc<Self> {
@@ -51,6 +60,7 @@ impl Environment {
         Arc::new(Environment {
             state: state.clone(),
             functions: Functions::default().in_zone(crate::functions::udf::zone_of(state)),
+            connectors: Connectors::default(),
             is_streaming: false,
             types,
         })

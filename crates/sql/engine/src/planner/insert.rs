@@ -10,11 +10,12 @@ use crate::data::{Column, SqlType, Value};
 use crate::expr::Expr;
 use crate::plan::Op;
 use crate::syntax::{Insert, Name, STATIC_PARTITION, invalid, refuse, unknown};
+use crate::tables::Table;
 use crate::tables::managed;
-use crate::tables::{self, Table};
 use keystead_formats::sql::scalar::parse as parse_scalar;
 use keystead_sql_streaming::functions::zones::typing;
 use keystead_sql_streaming::plan::zones;
+use keystead_sql_streaming::tables::{self, Connectors};
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 
@@ -25,6 +26,7 @@ pub(super) fn lower(
     parameters: &[Parameter],
 ) -> Result<()> {
     let name = &insert.table;
+    let connectors = resolver.environment.connectors;
     let (partition, hinted): (Vec<_>, Vec<_>) =
         insert.options.iter().cloned().partition(|(key, _)| key.starts_with(STATIC_PARTITION));
     let table = match resolver.catalog.find(name)? {
@@ -33,12 +35,12 @@ pub(super) fn lower(
             format!("a job cannot write `{}`, which is append-only and has a watermark", name.text),
             "read the job's input in the views, or load the rows with COPY",
         )),
-        Entry::Table(entry) => with_options(&entry.table, &hinted),
+        Entry::Table(entry) => with_options(&entry.table, &hinted, connectors),
         other => Err(invalid(format!("`{}` is a {}, which takes no INSERT", name.text, other.kind()))),
     };
     let table = table.map_err(|error| error.at(name.location()))?;
     let (rows, given) = resolver.lower(&insert.query, graph, parameters)?;
-    check_target(&table, graph.is_updating(rows)).map_err(|error| error.at(name.location()))?;
+    check_target(&table, graph.is_updating(rows), connectors).map_err(|error| error.at(name.location()))?;
     let columns: Vec<Column> = table.written().into_iter().map(|index| table.columns[index].clone()).collect();
     let is_omitted =
         |column: &&Column| !insert.columns.is_empty() && insert.columns.iter().all(|it| it.text != column.name);
@@ -84,8 +86,8 @@ fn static_values(insert: &Insert, table: &Table, partition: &[(String, String)])
     names.iter().zip(partition).map(value).collect()
 }
 
-fn check_target(table: &Table, is_updating: bool) -> Result<()> {
-    let capabilities = tables::capabilities(table)?;
+fn check_target(table: &Table, is_updating: bool, connectors: Connectors) -> Result<()> {
+    let capabilities = tables::capabilities(table, connectors)?;
     if table.distribution.is_some() && !managed::is_map(table) {
         return Err(refuse(
             format!("`{}` is DISTRIBUTED, but the {} connector has no buckets", table.name, table.connector()),

@@ -58,6 +58,8 @@ use environment::Environment;
 use keystead_sql_batch::corrections::scopes;
 use keystead_sql_streaming::data::instants;
 use keystead_sql_streaming::functions::zones::{Zone, typing};
+use keystead_sql_streaming::tables::Connectors;
+use keystead_sql_streaming::{dataflow, operators};
 use keystead_stream::Result;
 use lower::Graph;
 use resolve::Resolver;
@@ -79,16 +81,17 @@ pub fn plan(
     settings: &Settings,
     functions: &Functions,
     parameters: &[Parameter],
+    connectors: Connectors,
 ) -> Result<Plan> {
     if let Statement::Explain(explained) = statement {
-        return plan(explained, catalog, settings, functions, parameters);
+        return plan(explained, catalog, settings, functions, parameters, connectors);
     }
     let attempt = |is_second_try| -> Result<Plan> {
         let functions = &functions.in_zone(settings.zone());
-        let environment = Environment::streaming(functions);
+        let environment = Environment::streaming(functions, connectors);
         let no_tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &no_tables);
-        let mut graph = Graph::new(functions);
+        let mut graph = Graph::new(functions, connectors);
         graph.frames.clone_from(&settings.frames);
         graph.is_second_try = is_second_try;
         graph.follows_clock = settings.follows_clock;
@@ -105,7 +108,7 @@ pub fn plan(
         };
         let plan = settings.plan(graph.finish().map_err(|error| first.locate(error))?);
         // What the peers would refuse is refused here, with a position.
-        let built = crate::operators::check(&plan, functions).and_then(|()| crate::dataflow::build(&plan, functions));
+        let built = operators::check(&plan, functions).and_then(|()| dataflow::build(&plan, functions, connectors));
         built.map_err(|error| first.locate(error))?;
         Ok(plan)
     };
@@ -140,13 +143,15 @@ pub(crate) fn zoned_columns(
     columns: &[Column],
     catalog: &Catalog,
     functions: &Functions,
+    connectors: Connectors,
 ) -> Result<BTreeMap<String, String>> {
     if columns.iter().all(|column| instants::marks(&column.ty.to_arrow()).is_empty()) {
         return Ok(BTreeMap::new());
     }
     let found = on_large_stack(|| {
         // Types are the same in all zones but UTC.
-        let (environment, tables) = (Environment::streaming(&functions.in_zone(Some(Zone::fixed(60)))), Tables::new());
+        let environment = Environment::streaming(&functions.in_zone(Some(Zone::fixed(60))), connectors);
+        let tables = Tables::new();
         let mut resolver = Resolver::new(&environment, catalog, &tables);
         resolver.columns(query)?;
         let typed = columns.iter().zip(&resolver.result);
@@ -160,9 +165,9 @@ pub(crate) fn zoned_columns(
 }
 
 /// Checks a definition and makes its entry. Whether the name is free is the caller's concern.
-pub fn define(create: &Create, catalog: &Catalog, functions: &Functions) -> Result<Entry> {
+pub fn define(create: &Create, catalog: &Catalog, functions: &Functions, connectors: Connectors) -> Result<Entry> {
     on_large_stack(|| {
-        let environment = Environment::streaming(functions);
+        let environment = Environment::streaming(functions, connectors);
         define::entry(create, &mut Resolver::new(&environment, catalog, &Tables::new()))
     })
 }
@@ -174,18 +179,21 @@ pub fn define_with(
     functions: &Functions,
     state: &SessionState,
     tables: &Tables,
+    connectors: Connectors,
 ) -> Result<Entry> {
-    let Definition::View { query, .. } = &create.definition else { return define(create, catalog, functions) };
+    let Definition::View { query, .. } = &create.definition else {
+        return define(create, catalog, functions, connectors);
+    };
     let Reads { tables: read, has_stage, .. } = reads(query, catalog)?;
     if read.is_empty() && !has_stage
         || read.iter().any(|name| !tables.contains_key(name) && catalog.resolve(name).is_some())
     {
-        return define(create, catalog, functions);
+        return define(create, catalog, functions, connectors);
     }
     let in_batch =
         on_large_stack(|| define::entry(create, &mut Resolver::new(&Environment::batch(state), catalog, tables)));
     // A view of materialized views may also be meant for streaming queries.
-    in_batch.or_else(|error| define(create, catalog, functions).map_err(|_| error))
+    in_batch.or_else(|error| define(create, catalog, functions, connectors).map_err(|_| error))
 }
 
 /// Plans a batch query, without optimising it. Without `parameters` its placeholders remain.

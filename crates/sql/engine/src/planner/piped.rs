@@ -18,11 +18,14 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion::Ju
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
+use keystead_sql_streaming::tables::Connectors;
+use keystead_sql_streaming::{dataflow, operators};
 use keystead_stream::{ErrorKind, Result};
 use std::sync::Arc;
 
 pub(crate) struct Piped {
     functions: Functions,
+    connectors: Connectors,
     settings: Settings,
     /// The whole query.
     whole: LogicalPlan,
@@ -52,9 +55,10 @@ impl Piped {
         settings: Settings,
         functions: &Functions,
         parameters: &[Parameter],
+        connectors: Connectors,
     ) -> Result<Piped> {
         let planned = on_large_stack(|| {
-            let environment = Environment::streaming(functions);
+            let environment = Environment::streaming(functions, connectors);
             let whole = Resolver::new(&environment, catalog, &Tables::new()).logical(query, Some(parameters))?;
             let whole = environment.analyze(whole)?;
             let (input, mut taken) = (unordered(&whole).clone(), Default::default());
@@ -62,7 +66,7 @@ impl Piped {
             let named =
                 columns.map(|it| Expr::Column(it.clone()).alias(super::normalize::distinct_name(&it.name, &mut taken)));
             let part = LogicalPlanBuilder::from(input.clone()).project(named).and_then(LogicalPlanBuilder::build);
-            Ok(Piped { functions: functions.clone(), settings, whole, part: part.map_err(explain_error)? })
+            Ok(Piped { functions: functions.clone(), connectors, settings, whole, part: part.map_err(explain_error)? })
         });
         planned.map_err(|error| query.locate(error))
     }
@@ -100,14 +104,14 @@ impl Piped {
         let rows = conditions.try_fold(LogicalPlanBuilder::from(self.part.clone()), LogicalPlanBuilder::filter);
         let rows = rows.and_then(|rows| rows.project(values)?.build()).map_err(explain_error)?;
         let attempt = |is_second_try| {
-            let mut graph = Graph::new(&self.functions);
+            let mut graph = Graph::new(&self.functions, self.connectors);
             (graph.is_batch, graph.is_second_try) = (true, is_second_try);
             let last = graph.lower_query(&optimize::optimize(rows.clone())?)?;
             graph.add_sink(Op::Collect, last, graph.columns(last).to_vec());
             let mut plan = self.settings.plan(graph.finish()?);
-            keystead_sql_streaming::batch::piped::read_once(&mut plan, crate::tables::CONNECTORS)?;
-            crate::operators::check(&plan, &self.functions)?;
-            crate::dataflow::build(&plan, &self.functions).map(|_| plan)
+            keystead_sql_streaming::batch::piped::read_once(&mut plan, self.connectors)?;
+            operators::check(&plan, &self.functions)?;
+            dataflow::build(&plan, &self.functions, self.connectors).map(|_| plan)
         };
         on_large_stack(|| {
             attempt(false).or_else(|error| if error.kind() == ErrorKind::Invalid { attempt(true) } else { Err(error) })

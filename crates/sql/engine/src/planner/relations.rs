@@ -195,7 +195,8 @@ impl Scope<'_> {
                 "put the hint behind a table",
             ));
         };
-        let source = source.with_options(options).map_err(|error| error.at(name.table()))?;
+        let source =
+            source.with_options(options, self.environment.connectors).map_err(|error| error.at(name.table()))?;
         LogicalPlanBuilder::scan(name, Arc::new(source), None)
             .and_then(LogicalPlanBuilder::build)
             .map_err(explain_error)

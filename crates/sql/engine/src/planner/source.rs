@@ -10,7 +10,7 @@ use crate::expr::Expr;
 use crate::migrate::views::may_have_retyped_cast;
 use crate::plan::Scan;
 use crate::syntax::{Query, invalid};
-use crate::tables::{self, Table};
+use crate::tables::Table;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::TableSource;
@@ -18,6 +18,7 @@ use datafusion::sql::planner::PlannerContext;
 use keystead_sql_streaming::data::instants;
 use keystead_sql_streaming::functions::zones::typing;
 use keystead_sql_streaming::plan::zones;
+use keystead_sql_streaming::tables::{self, Connectors};
 use keystead_stream::Result;
 
 #[derive(Clone)]
@@ -67,9 +68,9 @@ impl StreamSource {
         Ok(StreamSource { scan, columns, types })
     }
 
-    pub(super) fn with_options(&self, options: &[(String, String)]) -> Result<Self> {
+    pub(super) fn with_options(&self, options: &[(String, String)], connectors: Connectors) -> Result<Self> {
         let mut source = self.clone();
-        source.scan.table = with_options(&self.scan.table, options)?;
+        source.scan.table = with_options(&self.scan.table, options, connectors)?;
         Ok(source)
     }
 }
@@ -87,10 +88,10 @@ pub(super) fn nullable_schema(columns: &[Column], types: &[DataType]) -> SchemaR
 }
 
 /// A table with the options of a hint.
-pub(super) fn with_options(table: &Table, options: &[(String, String)]) -> Result<Table> {
+pub(super) fn with_options(table: &Table, options: &[(String, String)], connectors: Connectors) -> Result<Table> {
     let mut table = table.clone();
     options.iter().for_each(|(key, value)| table.set_option(key, value));
-    tables::check(&table)?;
+    tables::check(&table, connectors)?;
     Ok(table)
 }
 

@@ -13,6 +13,7 @@ use crate::data::{Column, Details, SqlType};
 use crate::planner::piped::Piped;
 use crate::planner::{self, Parameter, Reads, Tables};
 use crate::syntax::{Insert, Query, Statement, Write, on_large_stack, quoted};
+use crate::tables::CONNECTORS;
 use crate::tables::Table;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
@@ -114,8 +115,9 @@ impl Session {
         parameters: &[Parameter],
     ) -> Result<(Arc<Piped>, Arc<dyn TableProvider>)> {
         let session = self.for_pipelines();
+        let settings = session.state.planning()?;
         let piped =
-            Arc::new(Piped::new(query, &objects.catalog, session.state.planning()?, &objects.functions, parameters)?);
+            Arc::new(Piped::new(query, &objects.catalog, settings, &objects.functions, parameters, CONNECTORS)?);
         let schema = piped.schema();
         let pipeline = Pipeline { session, objects: objects.clone(), piped: piped.clone() };
         pipeline.plan(&Vec::from_iter(0..schema.fields().len()), &[])?;

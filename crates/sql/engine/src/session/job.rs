@@ -212,7 +212,8 @@ mod tests {
     fn a_stored_plan_still_runs() {
         let statement = &crate::syntax::parse(QUERY).expect("parses")[0];
         let functions = Functions::default();
-        let plan = planner::plan(statement, &Catalog::default(), &Settings::default(), &functions, &[]).expect("plans");
+        let plan = planner::plan(statement, &Catalog::default(), &Settings::default(), &functions, &[], CONNECTORS)
+            .expect("plans");
         let stored = arguments(&plan, Some("n1")).expect("encodes");
         assert_eq!((plan_of(&stored), owner(&stored)), (Ok(plan), Some("n1")));
         let old = plan_of(&json!({ PLAN: GOLDEN })).unwrap_or_else(|error| panic!("{error}; now: {stored}"));

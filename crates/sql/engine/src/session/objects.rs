@@ -9,6 +9,7 @@ use crate::catalog::{Catalog, Entry};
 use crate::data::Column;
 use crate::functions::Functions;
 use crate::syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
+use crate::tables::CONNECTORS;
 use crate::tables::{Table, managed};
 use crate::{migrate, planner};
 use keystead_index::Definition as Index;
@@ -293,7 +294,7 @@ impl Session {
             Definition::View { query, .. } if !is_streaming(query, &objects.catalog)? => {
                 self.batch_over_tables(query, objects).await?.define(create)?
             }
-            _ => planner::define(create, &objects.catalog, &objects.functions)?,
+            _ => planner::define(create, &objects.catalog, &objects.functions, CONNECTORS)?,
         })
     }
 
@@ -372,7 +373,7 @@ mod tests {
     fn a_stored_definition_has_golden_text() {
         let text = "CREATE TABLE t (id INT, ts TIMESTAMP(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
         let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
-        let entry = planner::define(create, &Catalog::default(), &Functions::default()).expect("defined");
+        let entry = planner::define(create, &Catalog::default(), &Functions::default(), CONNECTORS).expect("defined");
         let stored = Stored::new(entry, None);
         assert_eq!(stored.encode().expect("encodes"), GOLDEN);
         assert_eq!(Stored::decode("t", GOLDEN), Ok(stored));

@@ -90,7 +90,8 @@ impl Session {
             settings.follows_clock = earlier.saved().is_none_or(may_follow_clock);
             return plan_materialized_view(statement, objects, settings);
         }
-        let mut plan = planner::plan(statement, &objects.catalog, &settings, &objects.functions, parameters)?;
+        let mut plan =
+            planner::plan(statement, &objects.catalog, &settings, &objects.functions, parameters, CONNECTORS)?;
         if let Some(Savepoint { job: Some((metadata, saved)), options, .. }) = earlier.savepoint
             && earlier.launched.is_none()
         {
@@ -114,7 +115,8 @@ fn may_follow_clock(saved: &SavedPlan) -> bool {
 
 /// The plan that writes the map of the view which a statement creates.
 pub(crate) fn plan_materialized_view(statement: &Statement, objects: &Objects, mut settings: Settings) -> Result<Plan> {
-    let plan_with = |settings: &Settings| planner::plan(statement, &objects.catalog, settings, &objects.functions, &[]);
+    let plan_with =
+        |settings: &Settings| planner::plan(statement, &objects.catalog, settings, &objects.functions, &[], CONNECTORS);
     let mut plan = match plan_with(&settings) {
         // Some operators take no retractions. Such a view compares each row with the clock once, and warns of that.
         Err(error) if settings.follows_clock => {
@@ -124,7 +126,8 @@ pub(crate) fn plan_materialized_view(statement: &Statement, objects: &Objects, m
         planned => planned?,
     };
     if let Statement::Create(create) = statement {
-        write_to_map(&mut plan, &create.name.text, &planner::define(create, &objects.catalog, &objects.functions)?)?;
+        let view = planner::define(create, &objects.catalog, &objects.functions, CONNECTORS)?;
+        write_to_map(&mut plan, &create.name.text, &view)?;
     }
     Ok(plan)
 }

@@ -14,6 +14,7 @@ use crate::catalog::{Entry, ViewEntry};
 use crate::plan::{Node, Op, Plan};
 use crate::planner;
 use crate::syntax::{Create, Definition, Query, Statement};
+use crate::tables::CONNECTORS;
 use crate::tables::{self, Table};
 use keystead_sql_streaming::evolution::{Output, RECOVERY_PATH};
 use keystead_sql_streaming::plan::zones;
@@ -157,7 +158,7 @@ impl Session {
         }
         let (columns, mut stored) = (entry.columns(), Stored::new(entry, Some(table)));
         stored.zone = self.zone().map(|zone| zone.to_string());
-        let masks = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions)?;
+        let masks = planner::zoned_columns(query, &columns, &objects.catalog, &objects.functions, CONNECTORS)?;
         for column in stored.result.iter_mut().flat_map(|table| &mut table.columns) {
             column.details.instants = masks.get(&column.name).cloned().unwrap_or_default();
         }

@@ -14,6 +14,7 @@ use crate::syntax::{self, Statement};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::common::DFSchema;
 use datafusion::execution::{SessionState, SessionStateBuilder};
+use keystead_sql_streaming::tables::Connectors;
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, Result, Timestamp};
 use std::collections::BTreeMap;
@@ -30,7 +31,9 @@ fn shown(result: Result<Typed>) -> String {
 
 /// Plans and runs a query of one row, in which DataFusion folds the constants.
 fn in_pipeline(query: &str, functions: &Functions) -> Result<Typed> {
-    let plan = planner::plan(&syntax::parse(query)?[0], &Catalog::default(), &Settings::default(), functions, &[])?;
+    let statement = syntax::parse(query)?.remove(0);
+    let plan =
+        planner::plan(&statement, &Catalog::default(), &Settings::default(), functions, &[], Connectors::default())?;
     let mut rows = testing::apply(testing::run(&plan, functions, Setup::batched())?);
     Ok((rows.remove(0).remove(0), plan.nodes.last().unwrap().columns[0].ty.clone()))
 }

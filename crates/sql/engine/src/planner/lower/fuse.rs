@@ -5,8 +5,9 @@ use crate::expr::Expr;
 use crate::plan::{Node, Op};
 use crate::syntax::MAX_OPERATORS;
 use keystead_sql_streaming::budget::size::can_inline;
+use keystead_sql_streaming::tables::Connectors;
 
-pub(super) fn fuse(mut nodes: Vec<Node>) -> Vec<Node> {
+pub(super) fn fuse(mut nodes: Vec<Node>, connectors: Connectors) -> Vec<Node> {
     let mut consumers = vec![0; nodes.len()];
     nodes.iter().flat_map(|node| &node.inputs).for_each(|input| consumers[*input] += 1);
     for index in 0..nodes.len() {
@@ -27,7 +28,7 @@ pub(super) fn fuse(mut nodes: Vec<Node>) -> Vec<Node> {
             Op::Calc { filter: None, projection } if is_identity(projection, fused[inputs[0]].columns.len()) => {
                 inputs[0]
             }
-            _ => push(&mut fused, node.op, inputs, node.columns),
+            _ => push(&mut fused, node.op, inputs, node.columns, connectors),
         };
     }
     fused

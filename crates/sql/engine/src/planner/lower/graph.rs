@@ -6,6 +6,7 @@ use crate::data::{Column, SqlType};
 use crate::expr::Expr;
 use crate::functions::Functions;
 use crate::plan::{Frame, Node, Op};
+use keystead_sql_streaming::tables::Connectors;
 use keystead_stream::Result;
 use std::collections::BTreeMap;
 
@@ -63,6 +64,7 @@ impl Rel {
 
 pub(in crate::planner) struct Graph {
     pub(super) functions: Functions,
+    pub(super) connectors: Connectors,
     pub(super) nodes: Vec<Node>,
     /// The chains of `OVER` frames in the saved plan that this one continues.
     pub(in crate::planner) frames: Vec<Vec<Frame>>,
@@ -80,9 +82,10 @@ pub(in crate::planner) struct Graph {
 }
 
 impl Graph {
-    pub(in crate::planner) fn new(functions: &Functions) -> Self {
+    pub(in crate::planner) fn new(functions: &Functions, connectors: Connectors) -> Self {
         Graph {
             functions: functions.clone(),
+            connectors,
             nodes: Vec::new(),
             frames: Vec::new(),
             is_batch: false,
@@ -106,14 +109,14 @@ impl Graph {
     }
 
     pub(in crate::planner) fn add_sink(&mut self, op: Op, input: usize, columns: Vec<Column>) {
-        properties::push(&mut self.nodes, op, vec![input], columns);
+        properties::push(&mut self.nodes, op, vec![input], columns, self.connectors);
     }
 
     /// The nodes that the sinks need, with only the columns that they need.
     pub(in crate::planner) fn finish(mut self) -> Result<Vec<Node>> {
         self.guard_divisions();
-        let nodes = fuse::fuse(prune::prune(self.nodes));
-        let nodes = if self.is_second_try { super::stamps::add(nodes) } else { nodes };
+        let nodes = fuse::fuse(prune::prune(self.nodes, self.connectors), self.connectors);
+        let nodes = if self.is_second_try { super::stamps::add(nodes, self.connectors) } else { nodes };
         properties::check(&nodes)?;
         Ok(nodes)
     }
@@ -127,7 +130,7 @@ impl Graph {
         let known = self.nodes.iter().enumerate().position(|(at, node)| {
             node.inputs == inputs && same_types(node) && node.op == op && self.drawn.get(&at) == draws
         });
-        let at = known.unwrap_or_else(|| properties::push(&mut self.nodes, op, inputs, columns));
+        let at = known.unwrap_or_else(|| properties::push(&mut self.nodes, op, inputs, columns, self.connectors));
         self.drawn.extend(draws.map(|draws| (at, draws.clone())));
         at
     }

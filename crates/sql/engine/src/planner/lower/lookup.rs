@@ -10,11 +10,11 @@ use crate::plan::{JoinKind, JoinType, LookupJoin, Op, RankOrder, Scan};
 use crate::planner::errors::explain_error;
 use crate::planner::extension::Kind;
 use crate::syntax::{invalid, refuse};
-use crate::tables;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{self as df, ExprSchemable, LogicalPlan};
 use keystead_sql_streaming::data::instants;
+use keystead_sql_streaming::tables;
 use keystead_stream::Result;
 
 const CLAUSE: &str = "SYSTEM_TIME AS OF";
@@ -123,8 +123,8 @@ impl Graph {
     }
 
     fn lookup(&mut self, left: &Rel, table: &LogicalPlan, outer: bool, mut condition: Condition) -> Result<Rel> {
-        let Some(scan) = scan_of(table).filter(|scan| tables::capabilities(&scan.table).is_ok_and(|can| can.lookup))
-        else {
+        let has_lookups = |scan: &&Scan| tables::capabilities(&scan.table, self.connectors).is_ok_and(|can| can.lookup);
+        let Some(scan) = scan_of(table).filter(has_lookups) else {
             let cause = "a join as of processing time needs a table that supports lookups on its right side";
             let remedy = "use the connector keystead, jdbc, http or filesystem (without change events), or join as of event time";
             return Err(refuse(cause, remedy).at("SYSTEM_TIME"));

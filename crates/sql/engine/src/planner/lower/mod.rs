@@ -27,12 +27,12 @@ use crate::data::{Column, SqlType, arrow};
 use crate::expr::{Expr, from_datafusion};
 use crate::plan::{Match, Op};
 use crate::syntax::{invalid, refuse};
-use crate::tables;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{self as df, Distinct, LogicalPlan};
 use graph::{Rel, Role};
 use keystead_sql_streaming::data::instants;
 use keystead_sql_streaming::plan::zones;
+use keystead_sql_streaming::tables;
 use keystead_stream::Result;
 
 impl Graph {
@@ -134,7 +134,7 @@ impl Graph {
 
     fn scan(&mut self, source: &StreamSource) -> Result<Rel> {
         let (scan, table) = (&source.scan, &source.scan.table);
-        let capabilities = tables::capabilities(table)?;
+        let capabilities = tables::capabilities(table, self.connectors)?;
         if !capabilities.scan {
             let cause = format!("`{}` cannot be read as a stream with the {} connector", table.name, table.connector());
             let remedy = if capabilities.lookup { "join it FOR SYSTEM_TIME AS OF a processing time" } else { "" };

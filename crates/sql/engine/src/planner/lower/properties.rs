@@ -5,21 +5,28 @@ use crate::data::Column;
 use crate::expr::Expr;
 use crate::plan::{Join, JoinKind, JoinType, Node, Op, Rank, RankOrder};
 use crate::syntax::{MAX_OPERATORS, refuse};
-use crate::tables;
+use keystead_sql_streaming::tables::{self, Connectors};
 use keystead_stream::Result;
 
 /// Appends a node, and returns its index.
-pub(super) fn push(nodes: &mut Vec<Node>, op: Op, inputs: Vec<usize>, columns: Vec<Column>) -> usize {
+pub(super) fn push(
+    nodes: &mut Vec<Node>,
+    op: Op,
+    inputs: Vec<usize>,
+    columns: Vec<Column>,
+    connectors: Connectors,
+) -> usize {
     let sides: Vec<&Node> = inputs.iter().map(|input| &nodes[*input]).collect();
-    let (updating, unique_key) = (is_updating(&op, &sides), unique_key(&op, &sides));
+    let updating = is_updating(&op, &sides, connectors);
+    let unique_key = unique_key(&op, &sides, updating);
     nodes.push(Node { op, inputs, columns, updating, unique_key });
     nodes.len() - 1
 }
 
-fn is_updating(op: &Op, inputs: &[&Node]) -> bool {
+fn is_updating(op: &Op, inputs: &[&Node], connectors: Connectors) -> bool {
     let inherited = inputs.iter().any(|input| input.updating);
     match op {
-        Op::Scan(scan) => tables::capabilities(&scan.table).is_ok_and(|can| can.updating),
+        Op::Scan(scan) => tables::capabilities(&scan.table, connectors).is_ok_and(|can| can.updating),
         Op::Normalize(_) | Op::Deadlines(_) | Op::SortedOver(_) => true,
         Op::Group(group) => inherited || !group.aggregates.is_empty(),
         Op::WindowGroup(_) | Op::Rank(Rank { window: Some(_), .. }) => false,
@@ -38,12 +45,12 @@ fn is_updating(op: &Op, inputs: &[&Node]) -> bool {
 
 /// Consumers also rely on the changes of one key being in order. So a key is lost where its rows may be routed by
 /// other columns.
-fn unique_key(op: &Op, inputs: &[&Node]) -> Option<Vec<usize>> {
+fn unique_key(op: &Op, inputs: &[&Node], is_updating: bool) -> Option<Vec<usize>> {
     let inherited = inputs.first().and_then(|input| input.unique_key.clone());
     let width = inputs.first().map_or(0, |input| input.columns.len());
     match op {
         // The primary key of a source that only adds rows may repeat: its rows are versions.
-        Op::Scan(scan) if !scan.table.primary_key.is_empty() && is_updating(op, inputs) => {
+        Op::Scan(scan) if !scan.table.primary_key.is_empty() && is_updating => {
             let read = scan.table.primary_key.iter().map(|key| scan.read.iter().position(|read| read == key));
             follow(&read.collect::<Option<Vec<_>>>()?, &scan.projection)
         }

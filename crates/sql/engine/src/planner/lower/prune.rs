@@ -6,6 +6,7 @@
 use super::properties::push;
 use crate::expr::Expr;
 use crate::plan::{Aggregate, JoinKind, JoinType, Node, Op, RankOrder, Reference, Scan, SortKey, Windowing, order_key};
+use keystead_sql_streaming::tables::Connectors;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ struct Demand {
     event_time: bool,
 }
 
-pub(super) fn prune(mut nodes: Vec<Node>) -> Vec<Node> {
+pub(super) fn prune(mut nodes: Vec<Node>, connectors: Connectors) -> Vec<Node> {
     let mut demands: Vec<Option<Demand>> = vec![None; nodes.len()];
     let mut wanted: Vec<Vec<Columns>> = vec![Vec::new(); nodes.len()];
     for index in (0..nodes.len()).rev() {
@@ -38,7 +39,7 @@ pub(super) fn prune(mut nodes: Vec<Node>) -> Vec<Node> {
         for (input, columns) in node.inputs.iter().zip(&wanted[index]) {
             let of_input = demands[*input].get_or_insert_default();
             of_input.columns.extend(columns);
-            of_input.event_time |= demand.event_time || uses_event_time(&node.op);
+            of_input.event_time |= demand.event_time || uses_event_time(&node.op, connectors);
         }
     }
     let widths: Vec<usize> = nodes.iter().map(|node| node.columns.len()).collect();
@@ -49,21 +50,24 @@ pub(super) fn prune(mut nodes: Vec<Node>) -> Vec<Node> {
         let Some(demand) = demand else { continue };
         let mut inputs: Vec<(usize, Vec<usize>)> = node.inputs.iter().map(|input| moved[*input].clone()).collect();
         if !matches!(node.op, Op::Calc { .. }) {
-            inputs.iter_mut().zip(&wanted[index]).for_each(|(input, wanted)| narrow(&mut pruned, input, wanted));
+            for (input, wanted) in inputs.iter_mut().zip(&wanted[index]) {
+                narrow(&mut pruned, input, wanted, connectors);
+            }
         }
         let widths: Vec<usize> = node.inputs.iter().map(|input| widths[*input]).collect();
         let kept = renumber(&mut node, &demand, &inputs, &widths);
         let columns = kept.iter().map(|column| node.columns[*column].clone()).collect();
-        moved[index] = (push(&mut pruned, node.op, inputs.iter().map(|input| input.0).collect(), columns), kept);
+        moved[index] =
+            (push(&mut pruned, node.op, inputs.iter().map(|input| input.0).collect(), columns, connectors), kept);
     }
     pruned
 }
 
-fn uses_event_time(op: &Op) -> bool {
+fn uses_event_time(op: &Op, connectors: Connectors) -> bool {
     match op {
         Op::AssignWindows(_) | Op::WindowGroup(_) | Op::SortByTime(_) | Op::Watermark => true,
         Op::Over(over) => !over.by_arrival,
-        Op::Insert(table) => keystead_files::sql::commits_by_watermark(table),
+        Op::Insert(table) => connectors.find(table).is_ok_and(|connector| connector.commits_by_watermark(table)),
         Op::Match(spec) => !spec.by_arrival,
         Op::Process(spec) => spec.has_event_time,
         Op::Rank(rank) => rank.window.is_some() || matches!(rank.order, RankOrder::FirstByTime | RankOrder::LastByTime),
@@ -113,12 +117,12 @@ fn wanted_columns(op: &mut Op, needed: &Columns, widths: &[usize]) -> Vec<Column
 }
 
 /// Puts a projection behind an input that has more columns than are wanted.
-fn narrow(nodes: &mut Vec<Node>, input: &mut (usize, Vec<usize>), wanted: &Columns) {
+fn narrow(nodes: &mut Vec<Node>, input: &mut (usize, Vec<usize>), wanted: &Columns, connectors: Connectors) {
     if input.1.len() > wanted.len() {
         let positions: Columns = (0..input.1.len()).filter(|position| wanted.contains(&input.1[*position])).collect();
         let op = Op::Calc { filter: None, projection: positions.iter().copied().map(Expr::Column).collect() };
         let columns = pick(&nodes[input.0].columns, &positions);
-        *input = (push(nodes, op, vec![input.0], columns), pick(&input.1, &positions));
+        *input = (push(nodes, op, vec![input.0], columns, connectors), pick(&input.1, &positions));
     }
 }
 

@@ -5,8 +5,9 @@ use crate::data::Column;
 use crate::expr::Expr;
 use crate::plan::{Node, Op};
 use keystead_sql_streaming::functions::is_volatile;
+use keystead_sql_streaming::tables::Connectors;
 
-pub(super) fn add(nodes: Vec<Node>) -> Vec<Node> {
+pub(super) fn add(nodes: Vec<Node>, connectors: Connectors) -> Vec<Node> {
     let (mut stamped, mut moved) = (Vec::<Node>::new(), Vec::new());
     for mut node in nodes {
         let mut inputs: Vec<usize> = node.inputs.iter().map(|input| moved[*input]).collect();
@@ -14,22 +15,27 @@ pub(super) fn add(nodes: Vec<Node>) -> Vec<Node> {
             // A call may fail for a row that the filter removes.
             if let Some(mut first) = filter.take_if(|_| projection.iter().any(may_fail)) {
                 let columns = stamped[inputs[0]].columns.clone();
-                let input = stamp(&mut stamped, inputs[0], [&mut first]);
+                let input = stamp(&mut stamped, inputs[0], [&mut first], connectors);
                 let op = Op::Calc { filter: Some(first), projection: (0..columns.len()).map(Expr::Column).collect() };
-                inputs[0] = push(&mut stamped, op, vec![input], columns);
+                inputs[0] = push(&mut stamped, op, vec![input], columns, connectors);
             }
-            inputs[0] = stamp(&mut stamped, inputs[0], projection.iter_mut().chain(filter));
+            inputs[0] = stamp(&mut stamped, inputs[0], projection.iter_mut().chain(filter), connectors);
         }
-        moved.push(push(&mut stamped, node.op, inputs, node.columns));
+        moved.push(push(&mut stamped, node.op, inputs, node.columns, connectors));
     }
     stamped
 }
 
 /// Returns the node that the values read afterwards.
-fn stamp<'a>(nodes: &mut Vec<Node>, input: usize, values: impl IntoIterator<Item = &'a mut Expr>) -> usize {
+fn stamp<'a>(
+    nodes: &mut Vec<Node>,
+    input: usize,
+    values: impl IntoIterator<Item = &'a mut Expr>,
+    connectors: Connectors,
+) -> usize {
     let (mut columns, mut calls) = (nodes[input].columns.clone(), Vec::new());
     values.into_iter().for_each(|value| extract(value, &mut columns, &mut calls));
-    if calls.is_empty() { input } else { push(nodes, Op::Stamp(calls), vec![input], columns) }
+    if calls.is_empty() { input } else { push(nodes, Op::Stamp(calls), vec![input], columns, connectors) }
 }
 
 /// Whether it has a volatile call that depends on the row.

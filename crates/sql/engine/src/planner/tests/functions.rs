@@ -8,6 +8,7 @@ use crate::functions::declarations::{FunctionKind, check_name};
 use crate::functions::{AggregateFunction, Functions};
 use crate::planner::{self, Settings};
 use crate::syntax;
+use crate::tables::CONNECTORS;
 use keystead_stream::Result;
 use keystead_stream::testing::Setup;
 use std::sync::Arc;
@@ -157,7 +158,8 @@ fn users_keep_the_names_that_became_built_in() {
         for mut functions in [scalar, aggregate] {
             let query =
                 syntax::parse(&format!("SELECT {name}(key, value) FROM (VALUES (7, 8)) AS t (key, value)")).unwrap();
-            let plan = planner::plan(&query[0], &Catalog::default(), &Settings::default(), &functions, &[]).unwrap();
+            let plan = planner::plan(&query[0], &Catalog::default(), &Settings::default(), &functions, &[], CONNECTORS)
+                .unwrap();
             assert_eq!(testing::apply(testing::run(&plan, &functions, Setup::batched()).unwrap()), [[Value::Int(7)]]);
             assert!(functions.register_aggregate(name, &types, SqlType::Int, Latest::default()).is_err());
         }
@@ -169,7 +171,8 @@ fn rows_with_one_frame_share_its_result() {
     let (mut functions, results) = (Functions::new(), Arc::default());
     functions.register_aggregate("latest", &[SqlType::Int], SqlType::Int, Latest(Arc::clone(&results))).unwrap();
     let query = syntax::parse("SELECT latest(n) OVER () FROM (VALUES 1, 2, 3) AS t (n)").unwrap();
-    let plan = planner::plan(&query[0], &Catalog::default(), &Settings::default(), &functions, &[]).unwrap();
+    let plan =
+        planner::plan(&query[0], &Catalog::default(), &Settings::default(), &functions, &[], CONNECTORS).unwrap();
     assert_eq!(testing::run(&plan, &functions, Setup::batched()).unwrap().len(), 3);
     assert_eq!(results.load(Relaxed), 1);
 }

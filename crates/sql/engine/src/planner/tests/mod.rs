@@ -20,6 +20,7 @@ use crate::dataflow::testing;
 use crate::functions::Functions;
 use crate::plan::Plan;
 use crate::syntax::{self, Alteration, CatalogStatement, Statement};
+use crate::tables::CONNECTORS;
 use keystead_stream::testing::Setup;
 use keystead_stream::{Error, Result, Timestamp};
 
@@ -59,18 +60,19 @@ impl Script {
                 Statement::Grid(_) if statement.of_catalog().is_some() => match statement.of_catalog() {
                     Some(CatalogStatement::Use(name)) => database = Some(name.text.clone()),
                     Some(CatalogStatement::Alter { name, alteration: Alteration::Table(changes), .. }) => {
-                        let entry = crate::catalog::alter::altered(name, changes, &self.catalog, &functions)?;
+                        let entry =
+                            crate::catalog::alter::altered(name, changes, &self.catalog, &functions, CONNECTORS)?;
                         self.catalog.entries.insert(name.text.clone(), entry);
                     }
                     Some(CatalogStatement::CreateDatabase { .. }) => {}
                     _ => return Err(Error::failed("the statement needs a session")),
                 },
                 Statement::Create(create) => {
-                    let entry = define(create, &self.catalog, &functions)?;
+                    let entry = define(create, &self.catalog, &functions, CONNECTORS)?;
                     self.catalog.entries.insert(create.name.text.clone(), entry);
                 }
                 Statement::Set(Some((key, value))) => self.settings.set(key, value)?,
-                _ => last = Some(plan(&statement, &self.catalog, &self.settings, &functions, parameters)?),
+                _ => last = Some(plan(&statement, &self.catalog, &self.settings, &functions, parameters, CONNECTORS)?),
             }
         }
         Ok(last)

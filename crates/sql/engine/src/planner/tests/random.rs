@@ -9,6 +9,7 @@ use crate::functions::Functions;
 use crate::planner::{self, Settings};
 use crate::syntax::{self, Statement};
 use datafusion::prelude::{SessionConfig, SessionContext};
+use keystead_sql_streaming::tables::Connectors;
 use keystead_stream::Result;
 use keystead_stream::testing::Setup;
 use rand::rngs::StdRng;
@@ -142,10 +143,11 @@ fn stream(script: &str, setup: Setup) -> Result<Vec<Row>> {
     let (mut catalog, functions, mut changes) = (Catalog::default(), Functions::default(), Vec::new());
     for statement in syntax::parse(script)? {
         if let Statement::Create(create) = &statement {
-            let entry = planner::define(create, &catalog, &functions)?;
+            let entry = planner::define(create, &catalog, &functions, Connectors::default())?;
             catalog.entries.insert(create.name.text.clone(), entry);
         } else {
-            let plan = planner::plan(&statement, &catalog, &Settings::default(), &functions, &[])?;
+            let plan =
+                planner::plan(&statement, &catalog, &Settings::default(), &functions, &[], Connectors::default())?;
             changes = testing::run(&plan, &functions, setup)?;
         }
     }

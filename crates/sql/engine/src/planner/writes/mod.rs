@@ -22,6 +22,7 @@ use datafusion::sql::planner::PlannerContext;
 use datafusion::sql::sqlparser::ast::{self, SelectItem};
 use keystead_sql_streaming::data::instants;
 use keystead_sql_streaming::plan::zones;
+use keystead_sql_streaming::tables::Connectors;
 use keystead_sql_tables::{Assignment, Fallback, Rule, assign, check_assignment};
 use keystead_stream::Result;
 use std::collections::BTreeMap;
@@ -79,7 +80,8 @@ impl<'a> RowPlanner<'a> {
     }
 
     fn environment(&self) -> &Environment {
-        self.environment.get_or_init(|| Environment::streaming(&self.functions))
+        // These expressions read no other table, so they need no connector.
+        self.environment.get_or_init(|| Environment::streaming(&self.functions, Connectors::default()))
     }
 
     fn types(&self) -> Vec<SqlType> {

@@ -5,6 +5,7 @@ use crate::session::objects::{Stored, keyword};
 use crate::session::tables::check_altered;
 use crate::session::{Error, Objects, Outcome, Result, Session};
 use crate::syntax::{Alteration, Change, Create, Definition, Name, ObjectKind};
+use crate::tables::CONNECTORS;
 use crate::tables::managed;
 
 impl Session {
@@ -40,7 +41,9 @@ impl Session {
                 let definition = Definition::View { columns: Vec::new(), query: query.clone() };
                 self.define(&Create::replacing(name, definition), &objects).await?
             }
-            Alteration::Table(changes) => alter::altered(name, changes, &objects.catalog, &objects.functions)?,
+            Alteration::Table(changes) => {
+                alter::altered(name, changes, &objects.catalog, &objects.functions, CONNECTORS)?
+            }
         };
         if let (Entry::Table(before), Entry::Table(after)) = (&old.entry, &entry) {
             check_altered(before, after).map_err(|error| error.at(name.location()))?;

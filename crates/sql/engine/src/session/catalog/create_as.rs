@@ -8,6 +8,7 @@ use crate::session::{Error, Outcome, Result, Session};
 use crate::syntax::{
     ColumnKind, Create, Definition, Insert, MAX_COLUMNS, Name, ObjectKind, Query, Statement, TableSyntax, Write,
 };
+use crate::tables::CONNECTORS;
 
 /// Puts a query's columns behind those that are only declared. A declaration of one of them gives it its type.
 fn add_columns(table: &mut TableSyntax, names: &[Name], selected: Vec<Column>, order: &[Name]) -> Result<()> {
@@ -65,8 +66,8 @@ impl Session {
             false => self.columns_of(query, if is_streamed { &streams } else { &before }).await?,
         };
         // If only a batch query can read its tables, the columns get local times.
-        let mut zoned =
-            planner::zoned_columns(query, &selected, &streams.catalog, &streams.functions).unwrap_or_default();
+        let mut zoned = planner::zoned_columns(query, &selected, &streams.catalog, &streams.functions, CONNECTORS)
+            .unwrap_or_default();
         if zoned.is_empty() && planner::reads(query, &before.catalog)?.has_stage {
             zoned = self.zoned_columns(query, &before).await.unwrap_or_default();
         }

@@ -37,7 +37,7 @@ impl Script {
                 continue;
             }
             let Statement::Create(create) = statement else { panic!("{script} does not start with definitions") };
-            let entry = planner::define(&create, &catalog, &Functions::default()).unwrap();
+            let entry = planner::define(&create, &catalog, &Functions::default(), CONNECTORS).unwrap();
             catalog.entries.insert(create.name.text, entry);
         }
         Script { statement: last, catalog, settings }
@@ -49,11 +49,12 @@ pub(crate) fn plan(script: &str, saved: Option<&Plan>) -> Plan {
     let Script { statement: last, catalog, mut settings } = Script::parse(script);
     let functions = Functions::default();
     saved.into_iter().for_each(|saved| settings.follow(saved));
-    let planned = planner::plan(&last, &catalog, &settings, &functions, &[]);
+    let planned = planner::plan(&last, &catalog, &settings, &functions, &[], CONNECTORS);
     let mut plan = planned.unwrap_or_else(|error| panic!("{}: {error}", script.lines().last().unwrap()));
     if let Statement::Create(create) = &last {
         assert_eq!(create.kind(), ObjectKind::MaterializedView);
-        write_to_map(&mut plan, &create.name.text, &planner::define(create, &catalog, &functions).unwrap()).unwrap();
+        let view = planner::define(create, &catalog, &functions, CONNECTORS).unwrap();
+        write_to_map(&mut plan, &create.name.text, &view).unwrap();
     }
     plan
 }

@@ -25,6 +25,7 @@ use crate::functions::Functions;
 use crate::plan::Plan;
 use crate::planner::{self, Settings};
 use crate::syntax::{self, Statement};
+use crate::tables::CONNECTORS;
 use crate::tables::{Table, values};
 use keystead_stream::Result;
 use keystead_stream::testing::{Harness, Setup};
@@ -48,10 +49,10 @@ fn plan_with(script: &str, mut settings: Settings) -> Result<Plan> {
             continue;
         }
         let Statement::Create(create) = statement else { panic!("only the last statement may be a query") };
-        let entry = planner::define(&create, &catalog, &functions)?;
+        let entry = planner::define(&create, &catalog, &functions, CONNECTORS)?;
         catalog.entries.insert(create.name.text, entry);
     }
-    planner::plan(&last, &catalog, &settings, &functions, &[])
+    planner::plan(&last, &catalog, &settings, &functions, &[], CONNECTORS)
 }
 
 fn start(plan: &Plan, setup: Setup) -> Result<Harness> {

@@ -1,6 +1,6 @@
 //! Makes doctests of the Rust blocks in the README and the manual.
 //!
-//! rustdoc merges them into one executable. Most blocks only define functions, which are checked but generate no code.
+//! rustdoc merges them into one executable. A block has a `main` that runs, or is `no_run` and only compiled.
 
 #[doc = include_str!("../README.md")]
 struct Readme;
@@ -14,6 +14,7 @@ struct Embedding;
 #[doc = include_str!("../docs/TRANSACTIONS.md")]
 struct Transactions;
 
+#[cfg(feature = "sql")]
 #[doc = include_str!("../docs/SQL-QUERIES.md")]
 struct SqlQueries;
 

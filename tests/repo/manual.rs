@@ -1,4 +1,4 @@
-//! Checks that the manual's Rust blocks are compiled, and that its Cargo profile is the workspace's.
+//! Checks that the manual's Rust blocks are compiled and run, and that its Cargo profile is the workspace's.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -47,6 +47,7 @@ fn escape(tag: &str, code: &str, page_is_included: bool) -> Option<&'static str>
         "rust" | "rust,no_run" if code.lines().any(|line| line.trim_start().starts_with("# ")) => {
             Some("a hidden line shows in the repository")
         }
+        "rust" if !code.contains("fn main()") => Some("give the block a `main`, or tag it `rust,no_run`"),
         "rust" | "rust,no_run" => None,
         "" => Some("a block needs a fence that names its language"),
         _ if tag.starts_with("rust") || tag.starts_with("rs") || tag.starts_with("ignore") => {
@@ -75,13 +76,15 @@ fn every_rust_block_is_a_doctest() {
 }
 
 #[test]
-fn a_block_that_would_not_be_compiled_is_found() {
+fn a_block_that_would_not_be_compiled_or_run_is_found() {
     for (page, is_included, count) in [
-        ("```rust\nfn f() {\n\n    g();\n}\n```\n\n```sh\n# a comment\n```\n", true, 0),
-        ("```rust\nfn f() {}\n```\n", false, 1),
+        ("```rust\nfn main() {\n\n    g();\n}\n```\n\n```sh\n# a comment\n```\n", true, 0),
+        ("```rust\nfn main() {}\n```\n", false, 1),
+        ("```rust\nfn f() {}\n```\n", true, 1),
+        ("```rust,no_run\nfn f() {}\n```\n", true, 0),
         ("```rust,ignore\nf()\n```\n", true, 1),
         ("```rs\nf()\n```\n", true, 1),
-        ("```rust\n# use std::fs;\n```\n", true, 1),
+        ("```rust\n# use std::fs;\nfn main() {}\n```\n", true, 1),
         ("```\nf()\n```\n", false, 1),
         ("Text:\n\n    let a = f();\n    g(a);\n", false, 1),
     ] {

@@ -178,6 +178,30 @@ def a_transaction_can_be_larger_than_a_log_entry() -> None:
     same((rows(two, SUM), rows(two, "SELECT count(*) FROM log")), ([(441, 4400)], [(400,)]))
 
 
+def a_block_beyond_its_limit_fails_and_writes_nothing() -> None:
+    def insert(keys: range) -> None:
+        one.execute("INSERT INTO blobs VALUES " + ", ".join(f"({key}, REPEAT('x', 500000))" for key in keys))
+
+    # Raw values are copied and not encoded, which makes 256 MiB cheap.
+    options = "'connector' = 'keystead', 'value.format' = 'raw'"
+    one.execute(f"CREATE TABLE blobs (k INT, v STRING, PRIMARY KEY (k) NOT ENFORCED) WITH ({options})")
+    one.execute("INSERT INTO blobs VALUES (0, 'before')")
+    one.execute("BEGIN; INSERT INTO log VALUES ('x')")
+    # A row counts its value, its key of 8 bytes, and 128 bytes more.
+    fitting = (256 << 20) // (500_000 + 8 + 128)
+    for first in range(0, fitting, 32):
+        insert(range(first, min(first + 32, fitting)))
+    try:
+        insert(range(fitting, fitting + 1))
+    except psycopg.Error as error:
+        same(error.sqlstate, "54000")
+        assert "the transaction exceeds the limit of 256 MiB" in str(error), error
+    else:
+        raise AssertionError("the block has taken more than 256 MiB")
+    same((state(one.execute, "SELECT 1"), one.execute("COMMIT").statusmessage), ("25P02", "ROLLBACK"))
+    same((rows(two, "SELECT * FROM blobs"), rows(two, "SELECT * FROM log")), ([(0, "before")], []))
+
+
 def definitions_take_effect_at_once() -> None:
     notices.clear()
     one.execute("BEGIN; CREATE TABLE made (id INT PRIMARY KEY); INSERT INTO made VALUES (1); DROP TABLE made")
@@ -267,6 +291,7 @@ for check in [
     one_session_never_conflicts_with_itself,
     concurrent_blocks_keep_a_limit_and_the_sum,
     a_transaction_can_be_larger_than_a_log_entry,
+    a_block_beyond_its_limit_fails_and_writes_nothing,
     definitions_take_effect_at_once,
     declared_maps_have_the_same_rules,
     a_batch_pipeline_reads_for_its_block,

@@ -2,8 +2,8 @@
 //!
 //! [`Grid::sql`](super::Grid::sql) runs statements. In the repository, `docs/SQL-QUERIES.md` is the guide.
 
-pub use keystead_sql::data::{Column, SqlType, Value};
-pub use keystead_sql::functions::AggregateFunction;
+pub use keystead_sql_types::data::{Column, SqlType, Value};
+pub use keystead_sql_types::functions::AggregateFunction;
 
 use super::GridBuilder;
 use crate::clock;
@@ -15,11 +15,11 @@ use futures::future::OptionFuture;
 use keystead_net::grpc::Routes;
 use keystead_net::{ACCEPT_PAUSE, Listener, Lobby, Seat, next_connection};
 use keystead_node::{Node, Ports};
-use keystead_sql::functions::Functions;
 use keystead_sql::postgres::Server;
 use keystead_sql::session::{DEFAULT_MEMORY_BYTES, Engine, job};
 use keystead_sql_host::step::SqlStep;
 use keystead_sql_host::{PeerHost, PostgresLogin};
+use keystead_sql_types::functions::Functions;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

@@ -47,6 +47,8 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("axum", &["crates/protocols/api"]),
     ("prometheus_client", &["crates/grid/node"]),
     ("keystead_sql", &["crates/sql/host", "src"]),
+    ("keystead_sql_planner", &["crates/sql/host", "src"]),
+    ("keystead_sql_syntax", &["crates/sql/host", "src"]),
     ("clap", &["src/cli"]),
 ];
 

@@ -4,7 +4,7 @@
 
 use crate::security::listeners::{PASSWORD, Peer, TIMEOUT, has, said, until};
 use grid_proto::keystead::v1::{self, sql_client::SqlClient, sql_reply::Part};
-use keystead_sql::syntax::{self, Statement};
+use keystead_sql_syntax::{self as syntax, Statement};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -206,10 +206,10 @@ const WALK: &[(&str, &str)] = &[
     ("operator", "STOP JOB 'job'"),
 ];
 
-/// The variants of an enum of the parser. Its enums are not exhaustive for other crates, so they are read as text.
+/// The variants of an enum of the parser. Rust cannot list them, so they are read as text.
 fn variants(name: &str) -> Vec<&'static str> {
     let (_, rest) =
-        include_str!("../../../crates/sql/engine/src/syntax/mod.rs").split_once(&format!("enum {name} {{")).unwrap();
+        include_str!("../../../crates/sql/syntax/src/lib.rs").split_once(&format!("enum {name} {{")).unwrap();
     let lines = rest.lines().take_while(|line| *line != "}").filter_map(|line| line.strip_prefix("    "));
     lines.filter_map(|line| line.split(|c: char| !c.is_alphabetic()).next()).filter(|word| !word.is_empty()).collect()
 }

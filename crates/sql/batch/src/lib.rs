@@ -6,7 +6,7 @@
 //! 2. [`Planner`] turns the marks into nodes whose inputs the later passes of the planner still reach.
 //! 3. [`Stages::prepare`] optimises those inputs, and replaces each node with a scan of a [`Producer`].
 
-#![allow(missing_docs, reason = "only keystead-sql uses it")]
+#![allow(missing_docs, reason = "its public items serve only the crates above")]
 
 pub mod budget;
 pub mod corrections;

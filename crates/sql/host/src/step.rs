@@ -7,8 +7,8 @@ use keystead_base::types::{Slot, Value, ValueCodec};
 use keystead_partition::compute::Handled;
 use keystead_partition::compute::{Cursor, PartitionScan, ResultMap, Scatter};
 use keystead_partition::redis_value;
-use keystead_sql::batch::Step;
-use keystead_sql::functions::Functions;
+use keystead_sql_streaming::batch::Step;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::engine::MapCodec;
 use serde::{Deserialize, Serialize};
 

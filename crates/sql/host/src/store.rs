@@ -13,7 +13,7 @@ use keystead_runtime::PipelineService;
 use keystead_runtime::builtin::hashes;
 use keystead_runtime::{key_codec, new_sink_map, value_codec};
 use keystead_sql::session::{self, Store};
-use keystead_sql::tables::secrets::Origin;
+use keystead_sql_streaming::tables::secrets::Origin;
 use keystead_stream::{KeyFormat, MapCodec};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use keystead_base::error::{Error, Result};
 use keystead_node::{GridService, Node};
 use keystead_runtime::{PipelineService, Timestamp};
-use keystead_sql::data::{Column, Row, SqlType, Value};
+use keystead_sql_types::data::{Column, Row, SqlType, Value};
 use std::sync::Arc;
 
 /// A column, and how an item gives its value.

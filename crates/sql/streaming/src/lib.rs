@@ -1,7 +1,7 @@
 //! The part of Keystead's SQL that runs for each row: operators, and the sources and sinks of tables.
 //!
 //! It builds a dataflow from a stored [`plan::Plan`], and depends on neither DataFusion nor a SQL parser. That lets a
-//! build optimise it without optimising the planner. Programs use it through `keystead-sql`, which re-exports its API.
+//! build optimise it without optimising the planner.
 
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 

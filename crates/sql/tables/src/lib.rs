@@ -1,8 +1,8 @@
 //! What goes straight to the partitions of a table of the grid: writes, reads by key or index, pushed rows and
 //! subscriptions.
 //!
-//! `keystead-sql` parses and plans. This crate has what runs for each statement and each row, because `release` does not
-//! optimise that one. It reaches the grid only through [`Store`]. Its API may change in any release.
+//! The crates above parse and plan. This crate has what runs for each statement and each row, because `release` does not
+//! optimise those. It reaches the grid only through [`Store`]. Its API may change in any release.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::unwrap_used, clippy::expect_used)]

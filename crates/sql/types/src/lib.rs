@@ -1,6 +1,6 @@
 //! The values, expressions and functions of Keystead's SQL.
 //!
-//! Programs use it through `keystead-sql`, which re-exports its API.
+//! Programs use it through `keystead`, which re-exports the types that their functions work on.
 
 #![allow(missing_docs, reason = "most public items serve only the crates above")]
 

@@ -6,7 +6,7 @@ use crate::cli::signals::Signals;
 use crate::client::SqlSession;
 use crate::clock::{SystemThreads, ThreadKind, Threads, run_on};
 use crate::error::{Error, Result};
-use keystead_sql::syntax;
+use keystead_sql_syntax as syntax;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use std::path::PathBuf;

@@ -1,10 +1,10 @@
 //! Infers the columns of a map or a state from a sample of its entries.
 
-use super::MAP_CONNECTOR;
-use crate::data::{Column, SqlType};
 use crate::session::{Guard, Result, Source};
-use crate::tables::Table;
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::MAP_CONNECTOR;
 use keystead_sql_streaming::batch::shape::value_type;
+use keystead_sql_types::data::{Column, SqlType};
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::MapCodec;
 

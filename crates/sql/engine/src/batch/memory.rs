@@ -1,13 +1,13 @@
 //! Sets up a session whose sorts, joins and aggregates spill.
 
-use crate::budget::metered_rules;
-use crate::functions::{Interruptible, default_session};
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::optimizer::Optimizer;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::prelude::SessionConfig;
+use keystead_sql_batch::budget::metered_rules;
 use keystead_sql_batch::corrections::ordering::HideOrders;
+use keystead_sql_planner::functions::{Interruptible, default_session};
 use std::sync::Arc;
 
 /// A session that works within `resources` of this many bytes.
@@ -36,9 +36,9 @@ pub(super) fn state_builder(resources: Arc<RuntimeEnv>, bytes: usize, config: Se
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::resources;
     use datafusion::physical_plan::{ExecutionPlan, collect};
     use datafusion::prelude::SessionContext;
+    use keystead_sql_batch::corrections::pools::resources;
 
     fn spills(plan: &Arc<dyn ExecutionPlan>) -> usize {
         let own = plan.metrics().and_then(|metrics| metrics.spill_count()).unwrap_or(0);

@@ -1,7 +1,7 @@
 //! Queries over the grid, on DataFusion's batch engine: maps, materialized views, pipeline state and system tables.
 //!
 //! The peer that was asked plans and finishes the query. The leader of each partition decodes and filters its entries
-//! and computes partial aggregates, in [`Step`]s.
+//! and computes partial aggregates, in [`Step`](keystead_sql_streaming::batch::Step)s.
 
 pub(crate) mod infer;
 mod memory;
@@ -11,19 +11,9 @@ mod table;
 mod top;
 
 pub(crate) use infer::KEY_COLUMN;
-pub(crate) use keystead_sql_batch::corrections::pools::resources;
-pub use keystead_sql_streaming::batch::Step;
 pub(crate) use names::columns_of;
 
-use crate::budget::{self, Budget};
-use crate::catalog::{Catalog, Entry};
-use crate::data::{Column, Row, SqlType, arrow};
-use crate::expr::parameters::Inference;
-use crate::functions::{Functions, install, zoned};
-use crate::planner::{self, Parameter, Tables, analyze_and_optimize};
-use crate::results::inserts;
 use crate::session::{Error, Objects, Result, Rows, Shared, is_streamed};
-use crate::syntax::{Create, Query};
 use crate::tables::CONNECTORS;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::DataType;
@@ -35,15 +25,19 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionConfig;
 use futures::{StreamExt, TryStreamExt};
 use keystead_sql_batch::corrections::shadowing;
-use keystead_sql_batch::{RunGraph, Stages};
-use keystead_sql_streaming::budget::{fits, fits_one_value, size};
-use keystead_sql_streaming::data::instants;
+use keystead_sql_batch::{RunGraph, Stages, budget};
+use keystead_sql_planner::catalog::{Catalog, Entry};
+use keystead_sql_planner::expr::parameters::Inference;
+use keystead_sql_planner::functions::{install, zoned};
+use keystead_sql_planner::{self as planner, Parameter, Tables, analyze_and_optimize};
+use keystead_sql_streaming::results::inserts;
+use keystead_sql_syntax::{Create, Query};
+use keystead_sql_types::budget::{Budget, fits, fits_one_value, size};
+use keystead_sql_types::data::{Column, Row, SqlType, arrow, instants};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::{ErrorKind, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The connector whose tables are maps.
-pub(crate) const MAP_CONNECTOR: &str = "keystead";
 
 /// A larger batch of the result is converted and sent in parts.
 const PAGE_BYTES: usize = 4 << 20;
@@ -81,7 +75,10 @@ impl Batch {
     /// For a query that reads no table.
     #[cfg(test)]
     pub(crate) fn without_tables() -> Batch {
-        let (bytes, functions) = (budget::MEMORY_BYTES, Functions::default());
+        use keystead_sql_batch::corrections::pools::resources;
+        use keystead_sql_types::budget::MEMORY_BYTES;
+
+        let (bytes, functions) = (MEMORY_BYTES, Functions::default());
         let builder = memory::state_builder(resources(bytes).unwrap(), bytes, SessionConfig::new());
         Batch {
             state: planner::rules::install(install(&functions, builder)).build(),

@@ -3,22 +3,22 @@
 
 use super::infer;
 use super::table::GridTable;
-use crate::catalog::databases::key_of;
-use crate::catalog::{Catalog, Entry, ViewEntry};
-use crate::data::{Column, arrow};
-use crate::functions::{Functions, zoned};
-use crate::planner::{self, Tables};
 use crate::session::{MapInfo, Objects, Result, SYSTEM_TABLES, Shared, Source};
-use crate::syntax::Query;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::{MemTable, ViewTable, provider_as_source};
 use datafusion::logical_expr::LogicalPlanBuilder;
-use keystead_sql_streaming::data::instants;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::catalog::{Catalog, Entry, ViewEntry};
+use keystead_sql_planner::functions::zoned;
+use keystead_sql_planner::{self as planner, Tables};
 use keystead_sql_streaming::plan::zones;
+use keystead_sql_syntax::Query;
 use keystead_sql_tables::Target;
+use keystead_sql_types::data::{Column, arrow, instants};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::engine::MapCodec;
 use std::sync::Arc;
 

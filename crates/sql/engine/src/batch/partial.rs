@@ -3,9 +3,6 @@
 //! It applies if every aggregate is a plain `COUNT`, `SUM`, `AVG`, `MIN` or `MAX`.
 
 use super::table::{GridTable, Partial, can_send};
-use crate::data::{Column, SqlType};
-use crate::expr::Expr;
-use crate::functions::zoned;
 use crate::session::Error;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, TableReference};
@@ -14,9 +11,12 @@ use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::{max, min, sum};
 use datafusion::logical_expr::{self as df, Aggregate, ColumnarValue, LogicalPlan, Volatility, create_udf};
 use keystead_sql_batch::numbered_scan;
+use keystead_sql_planner::functions::zoned;
 use keystead_sql_streaming::batch::finish::Finish;
 use keystead_sql_streaming::batch::step::Fold;
-use keystead_sql_streaming::budget::size::can_inline;
+use keystead_sql_types::budget::size::can_inline;
+use keystead_sql_types::data::{Column, SqlType};
+use keystead_sql_types::expr::Expr;
 use std::sync::Arc;
 
 /// Rewrites an optimised plan.

@@ -1,8 +1,5 @@
 //! A map or a state as a DataFusion table.
 
-use crate::data::{Column, Value, arrow};
-use crate::expr::{Expr, RowEvaluator, from_datafusion};
-use crate::functions::Functions;
 use crate::session::{Entry, Error, Guard, Result, Shared, Source};
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
@@ -20,10 +17,14 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use keystead_index::Search;
+use keystead_sql_planner::expr::from_datafusion;
 use keystead_sql_streaming::batch::step::{self, FORMAT, Fold, Fragment, Step};
-use keystead_sql_streaming::budget::{self, size};
 use keystead_sql_tables::access::{self, Condition, Order, Use};
 use keystead_sql_tables::{Gate, Need, Target, store};
+use keystead_sql_types::budget::{self, size};
+use keystead_sql_types::data::{Column, Value, arrow};
+use keystead_sql_types::expr::{Expr, RowEvaluator};
+use keystead_sql_types::functions::Functions;
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Tells the scan of a grid table that only its first rows in some order are wanted, which an index may give.
 
 use super::partial::Input;
-use crate::expr::Expr;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
 use datafusion::logical_expr::{LogicalPlan, Sort, SortExpr};
 use keystead_sql_tables::access::{Order, SortKey};
+use keystead_sql_types::expr::Expr;
 use std::sync::Arc;
 
 /// Rewrites an optimised plan. Its sorts stay.

@@ -3,9 +3,9 @@
 pub(crate) use keystead_sql_streaming::dataflow::testing::{apply, take};
 
 use super::build;
-use crate::data::Row;
-use crate::functions::Functions;
-use crate::plan::Plan;
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_types::data::Row;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::Result;
 use keystead_stream::engine::Kind;
 use keystead_stream::testing::{Harness, Setup};

@@ -1,14 +1,15 @@
 //! Tests of what runs inside sources and behind stages.
 
-use super::{RESULT, build, testing};
-use crate::budget::Budget;
-use crate::catalog::Catalog;
-use crate::data::Value;
-use crate::functions::Functions;
-use crate::plan::Plan;
-use crate::planner::{self, Settings};
-use crate::syntax::{self, Statement};
+use super::{build, testing};
 use crate::tables::CONNECTORS;
+use keystead_sql_planner::catalog::Catalog;
+use keystead_sql_planner::{self as planner, Settings};
+use keystead_sql_streaming::dataflow::RESULT;
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_syntax::{self as syntax, Statement};
+use keystead_sql_types::budget::Budget;
+use keystead_sql_types::data::Value;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::engine::Kind::{self, Delete, Insert, UpdateAfter, UpdateBefore};
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, ErrorPolicy, Result, Timestamp};
@@ -152,7 +153,7 @@ fn a_stored_plan_of_format_1_runs_with_the_same_uids() {
     assert_eq!(rows, [[Value::Text("k1".into()), Value::Decimal(45)]]);
     let text: serde_json::Value = serde_json::from_str(include_str!("plan_format_1.json")).unwrap();
     assert_eq!(serde_json::to_value(&stored).unwrap(), text);
-    let later = Plan { format: crate::plan::FORMAT + 1, ..plan };
+    let later = Plan { format: keystead_sql_streaming::plan::FORMAT + 1, ..plan };
     assert!(build(&later, &Functions::new()).is_err());
     assert_eq!(keystead_sql_streaming::migrate::plan(later), None);
 }

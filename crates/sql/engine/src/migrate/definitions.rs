@@ -3,8 +3,8 @@
 //! They keep defaults, lengths and other facts among a table's options. The options for the `TIMESTAMP_LTZ` columns of
 //! a connector's table or a view's result are in a member of their own. Release 0.1.1 recorded no such columns.
 
-use crate::catalog::Entry;
-use crate::tables::Table;
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::Entry;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -34,14 +34,15 @@ pub(crate) fn convert(format: u32, text: &str, entry: &mut Entry, result: Option
 /// The files in `stored` have the exact texts that the releases wrote.
 #[cfg(test)]
 mod tests {
-    use crate::catalog::{Catalog, Entry, TableEntry};
-    use crate::data::{DefaultValue, Details};
-    use crate::functions::Functions;
-    use crate::plan::{Op, Plan};
-    use crate::planner::{self, Settings};
     use crate::session::{Stored, job};
-    use crate::syntax::{self, Statement};
-    use crate::tables::{CONNECTORS, Table};
+    use crate::tables::CONNECTORS;
+    use keystead_connectors::sql::Table;
+    use keystead_sql_planner::catalog::{Catalog, Entry, TableEntry};
+    use keystead_sql_planner::{self as planner, Settings};
+    use keystead_sql_streaming::plan::{Op, Plan};
+    use keystead_sql_syntax::{self as syntax, Statement};
+    use keystead_sql_types::data::{DefaultValue, Details};
+    use keystead_sql_types::functions::Functions;
 
     /// What `SHOW CREATE TABLE` of 0.1.2 printed for its stored tables.
     const SHOWN: [(&str, &str); 3] = [
@@ -153,7 +154,7 @@ mod tests {
         let entries = stored.iter().map(|it| (table_of(it).name.clone(), it.entry.clone()));
         let catalog = Catalog { entries: entries.collect() };
         let tables = |plan: &Plan| -> Vec<Table> {
-            let of_node = |node: &crate::plan::Node| match &node.op {
+            let of_node = |node: &keystead_sql_streaming::plan::Node| match &node.op {
                 Op::Scan(scan) => Some(scan.table.clone()),
                 Op::Insert(table) => Some(table.clone()),
                 _ => None,

@@ -4,13 +4,13 @@
 //! the plans of its corrected planner. It kept a plan of 0.1.1, with the text but unmarked, if the state fitted no other.
 
 use super::unchanged;
-use crate::plan::{FORMAT, Plan};
-use crate::planner::Settings;
 use crate::session::fingerprint::Job;
 use crate::session::job::{self, STATEMENT};
 use crate::session::views::view_of_job;
-use crate::syntax::Statement;
+use keystead_sql_planner::Settings;
 use keystead_sql_streaming::evolution::{RECOVERY_PATH, is_equivalent};
+use keystead_sql_streaming::plan::{FORMAT, Plan};
+use keystead_sql_syntax::Statement;
 use keystead_stream::{Error, ErrorKind};
 use serde_json::Value as Json;
 

@@ -6,4 +6,3 @@ mod review;
 #[cfg(test)]
 mod tests;
 mod unchanged;
-pub(crate) mod views;

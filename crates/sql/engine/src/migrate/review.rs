@@ -2,19 +2,19 @@
 
 use super::jobs::{Legacy, with_verdict};
 use super::unchanged;
-use crate::catalog::Entry;
-use crate::plan::{LookupJoin, Op, Plan, Scan};
-use crate::planner::Settings;
 use crate::session::fingerprint::Job;
 use crate::session::job::SavedPlan;
 use crate::session::planning::plan_materialized_view;
 use crate::session::views::view_of_job;
 use crate::session::{Caller, Engine, Error, Objects, Resource, Result, Role, Session};
-use crate::syntax;
-use crate::tables::Table;
 use futures::future::BoxFuture;
-use keystead_sql_streaming::budget;
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::Settings;
+use keystead_sql_planner::catalog::Entry;
 use keystead_sql_streaming::evolution::is_equivalent;
+use keystead_sql_streaming::plan::{LookupJoin, Op, Plan, Scan};
+use keystead_sql_syntax as syntax;
+use keystead_sql_types::budget;
 use keystead_stream::ErrorKind;
 use serde_json::Value as Json;
 use std::sync::Arc;

@@ -2,14 +2,14 @@
 
 use super::jobs::{Legacy, awaits_review, with_verdict};
 use super::review::verdict;
-use crate::functions::Functions;
-use crate::plan::Plan;
-use crate::planner;
 use crate::session::fingerprint::Job;
 use crate::session::job::{self, SavedPlan};
 use crate::session::tests::{Script, plan};
-use crate::syntax::Statement;
 use crate::tables::CONNECTORS;
+use keystead_sql_planner as planner;
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_syntax::Statement;
+use keystead_sql_types::functions::Functions;
 use serde_json::{Value as Json, json};
 
 const TABLES: &str = "

@@ -3,17 +3,18 @@
 //! It assumes nothing about the optimizer. 0.1.2 did not record the views, functions, parameters and time zone of a job,
 //! so a job that has any of these must show in another way that it is unchanged.
 
-use crate::catalog::Entry;
-use crate::data::SqlType;
-use crate::expr::Expr;
-use crate::plan::{LookupJoin, Op, Plan, Scan};
-use crate::planner::Settings;
 use crate::session::fingerprint::Job;
 use crate::session::job::{MAX_STATEMENT_CHARACTERS, text_of};
-use crate::syntax::{STATIC_PARTITION, Statement, compact};
-use crate::tables::{Table, changelog};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::Settings;
+use keystead_sql_planner::catalog::Entry;
 use keystead_sql_streaming::evolution::canonical;
-use keystead_sql_streaming::functions::{workers, zones};
+use keystead_sql_streaming::plan::{LookupJoin, Op, Plan, Scan};
+use keystead_sql_streaming::tables::changelog;
+use keystead_sql_syntax::{STATIC_PARTITION, Statement, compact};
+use keystead_sql_types::data::SqlType;
+use keystead_sql_types::expr::Expr;
+use keystead_sql_types::functions::{workers, zones};
 use std::collections::BTreeMap;
 
 /// Whether the planner got the same input for `saved`, whose statement was `text`, as it got for `fresh`.

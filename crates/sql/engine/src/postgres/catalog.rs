@@ -2,12 +2,7 @@
 
 use super::planned;
 use crate::batch::{self, KEY_COLUMN};
-use crate::budget::Budget;
-use crate::catalog::Entry;
-use crate::data::{Column, DefaultValue, SqlType};
 use crate::session::{Resource, Role, Session, Shared, is_streamed};
-use crate::syntax::on_large_stack;
-use crate::tables::{MapFormat, managed};
 use futures::StreamExt;
 use keystead_pg::Type;
 use keystead_pg::catalog::{Catalog, Kind, Object, Snapshot};
@@ -18,6 +13,11 @@ use keystead_pg::server::values::{self, Arguments};
 use keystead_pg::server::wire::Result;
 use keystead_pg::settings::Settings;
 use keystead_pg::syntax::Parser;
+use keystead_sql_planner::catalog::Entry;
+use keystead_sql_streaming::tables::{MapFormat, managed};
+use keystead_sql_syntax::on_large_stack;
+use keystead_sql_types::budget::Budget;
+use keystead_sql_types::data::{Column, DefaultValue, SqlType};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

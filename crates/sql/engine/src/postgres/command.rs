@@ -1,13 +1,13 @@
 //! Tells Postgres' own statements from those in Keystead's dialect.
 
 use super::catalog;
-use crate::syntax::{self, Grid, GridStatement, Show, Statement, Written};
 use keystead_pg::codec::copy::Options;
 use keystead_pg::query::Outline;
 use keystead_pg::server::wire::{Failure, Result};
 use keystead_pg::server::{self, Parsed};
 use keystead_pg::settings::Settings;
 use keystead_pg::syntax::{Control, CopyTo, Parser};
+use keystead_sql_syntax::{self as syntax, Grid, GridStatement, Show, Statement, Written};
 use keystead_sql_tables::plan::Template;
 
 pub(super) enum Command {

@@ -1,9 +1,9 @@
 //! Receives the data of `COPY ... FROM STDIN`.
 
 use crate::session::Session;
-use crate::syntax::Copy;
 use keystead_pg::server::Messages;
 use keystead_pg::server::wire::{Failure, Result, Writer};
+use keystead_sql_syntax::Copy;
 use keystead_sql_tables::copy::Format;
 use pgwire::messages::copy::CopyInResponse;
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};

@@ -2,14 +2,14 @@
 
 use super::catalog;
 use super::command::Command;
-use crate::planner::Parameter;
 use crate::session::Session;
 use keystead_pg::query::Outline;
 use keystead_pg::server::wire::{Failure, Result};
+use keystead_sql_planner::Parameter;
 
 pub(super) fn as_own(text: &str, outline: &Outline) -> Option<Command> {
-    let statement = outline.may_be_own.then(|| crate::syntax::parse(text))?.ok()?.pop()?;
-    Some(Command::Own(Box::new(statement), crate::syntax::Written::all(text).ok()?.pop()?))
+    let statement = outline.may_be_own.then(|| keystead_sql_syntax::parse(text))?.ok()?.pop()?;
+    Some(Command::Own(Box::new(statement), keystead_sql_syntax::Written::all(text).ok()?.pop()?))
 }
 
 /// The command that is meant. This depends on the grid's objects, so a prepared statement asks each time.

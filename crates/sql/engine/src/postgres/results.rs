@@ -1,11 +1,11 @@
 //! A statement's result as the protocol sends it.
 
-use crate::data::{Column, SqlType, Value};
 use crate::session::Rows;
 use futures::StreamExt;
 use keystead_pg::codec::Field;
 use keystead_pg::server::wire::{Failure, Result};
 use keystead_pg::server::{Running, values};
+use keystead_sql_types::data::{Column, SqlType, Value};
 use std::borrow::Cow;
 
 /// The first column of a changelog.

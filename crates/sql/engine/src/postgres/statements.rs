@@ -2,9 +2,7 @@
 
 use super::command::Command;
 use super::{catalog, copy, dialect, results};
-use crate::budget::Budget;
 use crate::session::{Outcome, Resource, Role, Rows, Session, is_permanent, is_write};
-use crate::syntax::{Grid, GridStatement, Statement};
 use keystead_pg::Type;
 use keystead_pg::catalog::{Connection, Snapshot};
 use keystead_pg::codec::Field;
@@ -13,8 +11,10 @@ use keystead_pg::server::values::{self, Arguments};
 use keystead_pg::server::wire::{Failure, Result};
 use keystead_pg::server::{self, Client, Parsed, Running};
 use keystead_pg::settings::Settings;
+use keystead_sql_syntax::{Grid, GridStatement, Statement};
 use keystead_sql_tables::Transaction;
 use keystead_sql_tables::plan::{Direct, Plan, Template};
+use keystead_sql_types::budget::Budget;
 use std::any::Any;
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,13 +1,13 @@
 //! Who runs a statement, and the roles that its tables need.
 
 use super::{Error, Result};
-use crate::batch::MAP_CONNECTOR;
-use crate::catalog::databases::key_of;
-use crate::catalog::{Catalog, Entry};
-use crate::plan::{Op, Plan};
-use crate::planner;
-use crate::syntax::{Query, on_large_stack};
-use crate::tables::{MapFormat, Table, secrets};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner as planner;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::catalog::{Catalog, Entry, MAP_CONNECTOR};
+use keystead_sql_streaming::plan::{Op, Plan};
+use keystead_sql_streaming::tables::{MapFormat, secrets};
+use keystead_sql_syntax::{Query, on_large_stack};
 
 /// Connectors that reach nothing. Every other one, except that of maps, is external.
 const INERT_CONNECTORS: [&str; 3] = ["blackhole", "datagen", keystead_sql_streaming::tables::feed::CONNECTOR];
@@ -66,7 +66,7 @@ pub(super) fn is_external(table: &Table) -> bool {
 pub(super) fn is_unchanged(used: &Table, stored: &Table) -> bool {
     let essence = |table: &Table| {
         let mut table = table.clone();
-        crate::tables::changelog::unmark(&mut table);
+        keystead_sql_streaming::tables::changelog::unmark(&mut table);
         keystead_sql_streaming::plan::zones::forget_instants(&mut table);
         table.options.retain(|name, _| !name.starts_with(WATERMARK_OPTIONS) && !name.ends_with("json.read-arrays"));
         table

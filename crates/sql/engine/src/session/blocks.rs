@@ -1,8 +1,8 @@
 //! A session's transaction, and the blocks of a script. A Postgres connection manages its blocks itself.
 
 use super::{Error, Outcome, Result, Session};
-use crate::syntax::{Grid, GridStatement, Statement};
 use keystead_pg::syntax::{Control, Parser};
+use keystead_sql_syntax::{Grid, GridStatement, Statement};
 use keystead_sql_tables::Transaction;
 use std::collections::BTreeMap;
 use std::sync::Arc;

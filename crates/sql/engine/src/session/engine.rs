@@ -3,19 +3,21 @@
 use super::blocks::{self, Block};
 use super::state::State;
 use super::{Caller, Error, Guard, Host, Result, Session};
-use crate::budget::{self, Budget};
-use crate::data::{Column, SqlType, Value};
-use crate::functions::Functions;
-use crate::planner::Parameter;
-use crate::results::as_json;
-use crate::syntax;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use keystead_sql_batch::budget;
+use keystead_sql_batch::corrections::pools;
+use keystead_sql_planner::Parameter;
+use keystead_sql_streaming::results::as_json;
+use keystead_sql_syntax as syntax;
 use keystead_sql_tables::Transaction;
 use keystead_sql_tables::plan::{Direct, Plans, Template};
 use keystead_sql_tables::push::Push;
+use keystead_sql_types::budget::Budget;
+use keystead_sql_types::data::{Column, SqlType, Value};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::{Cancellation, Kind};
 use std::panic::AssertUnwindSafe;
@@ -206,7 +208,7 @@ impl Shared {
 
     /// The memory pool and the spill files of batch queries.
     pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
-        self.pool.resources.get_or_init(|| Ok(crate::batch::resources(self.memory_bytes())?)).clone()
+        self.pool.resources.get_or_init(|| Ok(pools::resources(self.memory_bytes())?)).clone()
     }
 
     /// The budget of a new statement. A lower limit only makes queries spill earlier.

@@ -74,7 +74,7 @@ impl From<DataFusionError> for Error {
             }
             _ => {}
         }
-        crate::planner::explain_error(error).into()
+        keystead_sql_planner::explain_error(error).into()
     }
 }
 

@@ -4,13 +4,13 @@
 //! that printing changes, saved jobs count as changed: they are planned and compared.
 
 use super::Result;
-use crate::catalog::databases::key_of;
-use crate::catalog::{Catalog, Entry};
-use crate::data::{Column, codec};
-use crate::functions::Functions;
-use crate::planner::{Parameter, Settings};
-use crate::syntax::{Create, Definition, Name, Query, Statement, compact, on_large_stack};
-use crate::tables::holds_secret;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::catalog::{Catalog, Entry};
+use keystead_sql_planner::{Parameter, Settings};
+use keystead_sql_streaming::tables::holds_secret;
+use keystead_sql_syntax::{Create, Definition, Name, Query, Statement, compact, on_large_stack};
+use keystead_sql_types::data::{Column, codec};
+use keystead_sql_types::functions::Functions;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -176,8 +176,8 @@ impl Hash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::{SqlType, Value};
     use crate::session::tests::Script;
+    use keystead_sql_types::data::{SqlType, Value};
 
     const JOB: &str = "
         CREATE TABLE t (k INT, ts TIMESTAMP(3), twice AS k * 2, WATERMARK FOR ts AS ts)

@@ -1,9 +1,10 @@
 //! The functions of workers that a session can call, and the further names that `CREATE FUNCTION` gives them.
 
 use super::{Error, Outcome, Result, Session};
-use crate::functions::Functions;
-use crate::functions::declarations::{Signature, check_name};
-use crate::syntax::{FunctionStatement, unknown};
+use keystead_sql_planner::functions::declarations::check_name;
+use keystead_sql_syntax::{FunctionStatement, unknown};
+use keystead_sql_types::functions::Functions;
+use keystead_sql_types::functions::workers::Signature;
 use std::collections::BTreeMap;
 
 /// What the grid's apps declare. Names are in lower case.
@@ -118,7 +119,7 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::{AppFunctions, Signature};
-    use keystead_sql_streaming::functions::workers::FunctionKind;
+    use keystead_sql_types::functions::workers::FunctionKind;
 
     #[test]
     fn a_java_class_names_the_one_function_that_is_spelled_like_it() {

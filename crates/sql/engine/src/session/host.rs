@@ -1,9 +1,9 @@
 //! What SQL needs from the peer that it runs on.
 
 use super::Result;
-use crate::data::{Column, Row};
 use bytes::Bytes;
 use keystead_sql_tables::store::Slots;
+use keystead_sql_types::data::{Column, Row};
 use keystead_stream::KeyFormat;
 use keystead_stream::engine::MapCodec;
 use keystead_stream::engine::savepoint::Metadata;

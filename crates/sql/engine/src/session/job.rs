@@ -5,10 +5,7 @@
 
 use super::engine::STACK_BYTES;
 use crate::dataflow;
-use crate::functions::Functions;
 use crate::migrate::jobs::Legacy;
-use crate::plan::{Op, Plan};
-use crate::syntax::{Create, Definition, Name, Statement, quoted};
 use crate::tables::CONNECTORS;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
@@ -16,6 +13,10 @@ use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use keystead_sql_streaming::evolution::{self, Options, Output};
 use keystead_sql_streaming::migrate;
+use keystead_sql_streaming::plan::{Op, Plan};
+use keystead_sql_streaming::tables::holds_secret;
+use keystead_sql_syntax::{Create, Definition, Name, Statement, quoted};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::engine::savepoint::{Mapping, Metadata};
 use keystead_stream::engine::{Factory, contain};
 use keystead_stream::{Error, ErrorKind, Result};
@@ -83,7 +84,7 @@ pub(crate) fn text_of(statement: &Statement) -> Option<String> {
     };
     let mut texts = Vec::new();
     for (verb, name, columns, joint, query) in parts {
-        if query.all_options().any(|(name, value)| crate::tables::holds_secret(name, value)) {
+        if query.all_options().any(|(name, value)| holds_secret(name, value)) {
             return None;
         }
         let columns = Vec::from_iter(columns.iter().map(|column: &Name| quoted(&column.text))).join(", ");
@@ -193,8 +194,8 @@ pub fn factory(functions: Functions) -> Factory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Catalog;
-    use crate::planner::{self, Settings};
+    use keystead_sql_planner::catalog::Catalog;
+    use keystead_sql_planner::{self as planner, Settings};
 
     /// What `arguments` gave for `QUERY` when the format was introduced.
     const GOLDEN: &str = "almWll+Um1jCuDQvPyW1eHLrovyCxmVliTmlqcWTJ05sXJ6TWZJalJgzqXFxZl4JI4ggUpQJpHZZZl5BaUnxhOXJ+TmluXnF\
@@ -210,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_stored_plan_still_runs() {
-        let statement = &crate::syntax::parse(QUERY).expect("parses")[0];
+        let statement = &keystead_sql_syntax::parse(QUERY).expect("parses")[0];
         let functions = Functions::default();
         let plan = planner::plan(statement, &Catalog::default(), &Settings::default(), &functions, &[], CONNECTORS)
             .expect("plans");
@@ -219,7 +220,7 @@ mod tests {
         let old = plan_of(&json!({ PLAN: GOLDEN })).unwrap_or_else(|error| panic!("{error}; now: {stored}"));
         let rows =
             dataflow::testing::apply(dataflow::testing::run(&old, &functions, Default::default()).expect("runs"));
-        assert_eq!(rows, [[1, 2], [2, 1]].map(|row| row.map(crate::data::Value::Int).to_vec()));
+        assert_eq!(rows, [[1, 2], [2, 1]].map(|row| row.map(keystead_sql_types::data::Value::Int).to_vec()));
     }
 
     #[test]

@@ -7,13 +7,15 @@ use super::restore::Savepoint;
 use super::state::{SAVEPOINT_DIRECTORY, WAIT};
 use super::tables::followed_tables;
 use super::{Error, Job, Outcome, Resource, Result, Role, Rows, Session};
-use crate::dataflow::decode_change;
-use crate::plan::{Node, Op, Plan};
-use crate::planner::Parameter;
-use crate::syntax::Statement;
 use crate::tables;
 use futures::{StreamExt, TryStreamExt};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::Parameter;
+use keystead_sql_streaming::dataflow::decode_change;
 use keystead_sql_streaming::evolution::Output;
+use keystead_sql_streaming::plan::{Node, Op, Plan};
+use keystead_sql_streaming::tables::{changelog, managed};
+use keystead_sql_syntax::Statement;
 use keystead_stream::ErrorKind;
 
 pub(super) const SAVEPOINT_COLUMN: &str = "savepoint path";
@@ -57,7 +59,7 @@ fn row_limit(plan: &Plan) -> Option<usize> {
 
 /// Where the retractions of these nodes may not match their rows.
 pub(super) fn retraction_warnings(nodes: &[Node]) -> Vec<String> {
-    nodes.iter().filter_map(|node| tables::changelog::warning(&node.op)).collect()
+    nodes.iter().filter_map(|node| changelog::warning(&node.op)).collect()
 }
 
 /// The result of a query's plan, still without rows.
@@ -138,8 +140,8 @@ impl Session {
         if is_constant(&plan) {
             // The block's earlier writes would overwrite these rows at its commit.
             let has_writes = host.transaction.as_ref().is_some_and(|transaction| transaction.has_writes());
-            let needs_block = |table: &tables::Table| {
-                table.is_managed || has_writes && tables::managed::is_map(table) && !table.primary_key.is_empty()
+            let needs_block = |table: &Table| {
+                table.is_managed || has_writes && managed::is_map(table) && !table.primary_key.is_empty()
             };
             let is_table = |node: &Node| matches!(&node.op, Op::Insert(table) if needs_block(table));
             if host.transaction.is_some() && plan.nodes.iter().any(is_table) {

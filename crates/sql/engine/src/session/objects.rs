@@ -4,15 +4,17 @@ use super::access::{self, is_external};
 use super::statements::is_streaming;
 use super::views::Contents;
 use super::{Error, Outcome, Resource, Result, Role, Session};
-use crate::catalog::databases::Database;
-use crate::catalog::{Catalog, Entry};
-use crate::data::Column;
-use crate::functions::Functions;
-use crate::syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
+use crate::migrate;
 use crate::tables::CONNECTORS;
-use crate::tables::{Table, managed};
-use crate::{migrate, planner};
+use keystead_connectors::sql::Table;
 use keystead_index::Definition as Index;
+use keystead_sql_planner as planner;
+use keystead_sql_planner::catalog::databases::Database;
+use keystead_sql_planner::catalog::{Catalog, Entry};
+use keystead_sql_streaming::tables::managed;
+use keystead_sql_syntax::{Create, Definition, Name, ObjectKind, Query, Statement};
+use keystead_sql_types::data::Column;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use serde::{Deserialize, Serialize};
@@ -372,7 +374,9 @@ mod tests {
     #[test]
     fn a_stored_definition_has_golden_text() {
         let text = "CREATE TABLE t (id INT, ts TIMESTAMP(3), twice AS id * 2, WATERMARK FOR ts AS ts) WITH ('connector' = 'datagen')";
-        let Statement::Create(create) = &crate::syntax::parse(text).expect("parses")[0] else { panic!("not CREATE") };
+        let Statement::Create(create) = &keystead_sql_syntax::parse(text).expect("parses")[0] else {
+            panic!("not CREATE")
+        };
         let entry = planner::define(create, &Catalog::default(), &Functions::default(), CONNECTORS).expect("defined");
         let stored = Stored::new(entry, None);
         assert_eq!(stored.encode().expect("encodes"), GOLDEN);

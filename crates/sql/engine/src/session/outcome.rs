@@ -1,11 +1,11 @@
 //! What a statement returns.
 
 use super::{Result, Shared};
-use crate::data::{Column, Row, SqlType, Value};
-use crate::results::{Memory, Remaining, inserts};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use keystead_sql_streaming::results::{Memory, Remaining, inserts};
+use keystead_sql_types::data::{Column, Row, SqlType, Value};
 use keystead_stream::engine::Kind;
 
 pub(crate) struct Outcome {

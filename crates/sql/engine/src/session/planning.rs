@@ -8,10 +8,10 @@ use super::restore::Savepoint;
 use super::views::write_to_map;
 use super::{Result, Session};
 use crate::migrate::jobs::Legacy;
-use crate::plan::{Op, Plan};
-use crate::planner::{self, Parameter, Settings};
-use crate::syntax::Statement;
 use crate::tables::CONNECTORS;
+use keystead_sql_planner::{self as planner, Parameter, Settings};
+use keystead_sql_streaming::plan::{Op, Plan};
+use keystead_sql_syntax::Statement;
 
 /// The plans that a job may continue.
 #[derive(Clone, Copy, Default)]

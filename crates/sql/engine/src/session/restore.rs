@@ -3,11 +3,11 @@
 use super::guard::Permitted;
 use super::job::SavedPlan;
 use super::{Result, Session, job};
-use crate::plan::Plan;
 use crate::tables::CONNECTORS;
 use keystead_sql_streaming::evolution::{
     self, Fate, IGNORE_FILTERS, IGNORE_UNCLAIMED, Options, Output, RECOVERY_PATH, Report,
 };
+use keystead_sql_streaming::plan::Plan;
 use keystead_stream::engine::savepoint::Metadata;
 
 /// The savepoint that the session's jobs start from.

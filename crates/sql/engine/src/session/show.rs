@@ -2,12 +2,12 @@
 
 use super::{Error, Outcome, Result, Rows, Session};
 use crate::batch;
-use crate::catalog::databases::{DEFAULT_CATALOG, DEFAULT_DATABASE};
-use crate::data::{Column, SqlType, Value};
-use crate::syntax::{Listing, Name, ObjectKind, Pattern, Show, quoted};
 use datafusion::arrow::array::StringArray;
 use datafusion::arrow::compute::kernels::comparison::{ilike, like};
 use futures::TryStreamExt;
+use keystead_sql_syntax::databases::{DEFAULT_CATALOG, DEFAULT_DATABASE};
+use keystead_sql_syntax::{Listing, Name, ObjectKind, Pattern, Show, quoted};
+use keystead_sql_types::data::{Column, SqlType, Value};
 use keystead_stream::Timestamp;
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ impl Session {
                 if let (Some(database), own) = objects.split(&name.text) {
                     text = text.replacen(&quoted(&name.text), &format!("{}.{}", quoted(database), quoted(own)), 1);
                 }
-                if let (crate::catalog::Entry::MaterializedView(view), Some(prefix)) =
+                if let (keystead_sql_planner::catalog::Entry::MaterializedView(view), Some(prefix)) =
                     (entry, objects.prefix_of(&name.text)?)
                     && let Some(at) = text.rfind(&view.query).and_then(|end| text[..end].rfind("AS"))
                 {

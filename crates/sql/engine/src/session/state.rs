@@ -1,9 +1,9 @@
 //! A session's settings and temporary objects. gRPC clients carry them from call to call, so any peer can serve them.
 
 use super::{Error, Result};
-use crate::catalog::Entry;
-use crate::planner::Settings;
 use keystead_connectors::store;
+use keystead_sql_planner::Settings;
+use keystead_sql_planner::catalog::Entry;
 use keystead_sql_streaming::evolution::{IGNORE_FILTERS, IGNORE_UNCLAIMED, RECOVERY_PATH};
 use keystead_stream::ErrorKind;
 use serde::{Deserialize, Serialize};

@@ -3,12 +3,13 @@
 use super::jobs::{SAVEPOINT_COLUMN, result_of, retraction_warnings};
 use super::state::State;
 use super::{Error, Outcome, Result, Rows, Shared};
-use crate::batch::{self, Batch};
-use crate::catalog::{Catalog, Entry};
-use crate::data::{Column, SqlType};
-use crate::planner::{self, Parameter};
-use crate::syntax::{Grid, GridStatement, Insert, Query, Statement};
+use crate::batch::Batch;
+use keystead_sql_planner::catalog::{Catalog, Entry, MAP_CONNECTOR};
+use keystead_sql_planner::{self as planner, Parameter};
+use keystead_sql_streaming::plan::explain;
+use keystead_sql_syntax::{Grid, GridStatement, Insert, Query, Statement};
 use keystead_sql_tables::plan::Direct;
+use keystead_sql_types::data::{Column, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub(crate) struct Session {
 
 /// Whether reading an object takes a pipeline.
 pub(crate) fn is_streamed(entry: &Entry) -> bool {
-    matches!(entry, Entry::Table(table) if table.table.connector() != batch::MAP_CONNECTOR)
+    matches!(entry, Entry::Table(table) if table.table.connector() != MAP_CONNECTOR)
 }
 
 /// Whether a query reads, through views, a table that is not stored in the grid, or a process function, and
@@ -129,7 +130,7 @@ impl Session {
             _ => (self.plan(statement, &objects, parameters)?, None),
         };
         let state = savepoint.map(|savepoint| self.explain_restore(&savepoint, &plan)).transpose()?;
-        Ok([lines(planner::explain(&plan)), state.unwrap_or_default()].concat())
+        Ok([lines(explain(&plan)), state.unwrap_or_default()].concat())
     }
 
     /// The result that a statement would have, without its rows and without running anything.

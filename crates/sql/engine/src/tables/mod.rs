@@ -1,27 +1,23 @@
-//! Tables: their definitions, and the connectors that read and write them.
+//! The connectors of this build, and the checks of tables that need them.
 
 mod connectors;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use connectors::CONNECTORS;
-pub use keystead_sql_streaming::tables::secrets;
-#[cfg(test)]
-use keystead_sql_streaming::tables::values;
-pub use keystead_sql_streaming::tables::{Capabilities, MapFormat, Table};
-pub(crate) use keystead_sql_streaming::tables::{changelog, holds_secret, managed, writers};
 
-use crate::plan::Plan;
-use keystead_sql_streaming::tables as streaming;
+use keystead_connectors::sql::{Capabilities, Table};
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_streaming::tables::{self as streaming, secrets};
 use keystead_stream::Result;
 
 /// Checks a table's connector, options and metadata columns, without I/O.
-pub fn check(table: &Table) -> Result<()> {
+pub(crate) fn check(table: &Table) -> Result<()> {
     streaming::check(table, CONNECTORS)
 }
 
 /// What can be done with a table.
-pub fn capabilities(table: &Table) -> Result<Capabilities> {
+pub(crate) fn capabilities(table: &Table) -> Result<Capabilities> {
     streaming::capabilities(table, CONNECTORS)
 }
 

@@ -113,9 +113,8 @@ enum Code {
 /// The functions that statements can call. A clone is cheap. Every peer must register the same functions.
 ///
 /// ```
-/// # extern crate keystead_sql_types as keystead_sql;
-/// use keystead_sql::data::{SqlType, Value};
-/// use keystead_sql::functions::Functions;
+/// use keystead_sql_types::data::{SqlType, Value};
+/// use keystead_sql_types::functions::Functions;
 ///
 /// let mut functions = Functions::new();
 /// functions.register_scalar("count_char", &[SqlType::String, SqlType::String], SqlType::BigInt, |arguments| {

@@ -1,13 +1,14 @@
 //! Replaces Postgres' idioms in a query of the catalogue with forms that DataFusion plans.
 
-use crate::data::Value;
-use crate::expr::rewrite::calls::{call, take, text};
-use crate::expr::rewrite::postgres::three_valued;
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, TableFactor, VisitMut, VisitorMut,
 };
 use keystead_pg::{Type, codec};
+use keystead_sql_planner::expr::rewrite::calls::take;
+use keystead_sql_planner::expr::rewrite::postgres::three_valued;
+use keystead_sql_syntax::calls::{call, text};
+use keystead_sql_types::data::Value;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;

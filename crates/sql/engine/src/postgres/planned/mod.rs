@@ -5,12 +5,8 @@ mod idioms;
 
 use super::catalog::Query;
 use super::results;
-use crate::data::{Column, Row, SqlType, Value, arrow};
-use crate::expr::rewrite::postgres::Idioms;
-use crate::functions::Membership;
+use crate::batch;
 use crate::session::Shared;
-use crate::syntax::Size;
-use crate::{batch, budget};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::MemorySchemaProvider;
 use datafusion::common::{DataFusionError, ParamValues, Result as DfResult, TableReference};
@@ -32,6 +28,12 @@ use keystead_pg::server::Running;
 use keystead_pg::server::values::Arguments;
 use keystead_pg::server::wire::{Failure, Result};
 use keystead_pg::syntax::Parser;
+use keystead_sql_batch::budget;
+use keystead_sql_planner::expr::rewrite::postgres::Idioms;
+use keystead_sql_planner::functions::Membership;
+use keystead_sql_planner::scalars::to_scalar;
+use keystead_sql_syntax::Size;
+use keystead_sql_types::data::{Column, Row, SqlType, Value, arrow};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -56,7 +58,7 @@ pub(super) fn parse(text: &str) -> Result<Box<ast::Query>> {
     if tokens.len() > MAX_TOKENS {
         return Err(Failure::new("0A000", format!("such a query of pg_catalog has at most {MAX_TOKENS} tokens")));
     }
-    crate::syntax::check_backtracking(tokens.clone())?;
+    keystead_sql_syntax::check_backtracking(tokens.clone())?;
     let mut parser = parser::Parser::new(&PostgreSqlDialect {}).with_tokens(tokens);
     let tree = parser.parse_query().map_err(refused)?;
     parser.expect_token(&Token::EOF).map(|_| tree).map_err(refused)
@@ -102,12 +104,11 @@ async fn start(query: &Query, shared: &Shared, snapshot: &Snapshot, arguments: &
         .with_allow_statements(false)
         .verify_plan(&plan)
         .map_err(failure)?;
-    let values =
-        arguments.parameters.iter().map(|(value, ty)| arrow::to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
+    let values = arguments.parameters.iter().map(|(value, ty)| to_scalar(value, ty)).collect::<Result<Vec<_>, _>>()?;
     let plan = budget::planning(async {
         let plan =
             keystead_sql_batch::corrections::shadowing::separate(plan.with_param_values(ParamValues::from(values))?)?;
-        crate::planner::analyze_and_optimize(&state, plan)
+        keystead_sql_planner::analyze_and_optimize(&state, plan)
     });
     let plan = plan.await.map_err(failure)?;
     let mut rows = batch::execute(arrow::columns(plan.schema().as_arrow())?, plan, state).await?;
@@ -287,7 +288,7 @@ mod tests {
     #[test]
     fn a_mistake_that_the_parser_could_retry_without_end_is_refused() {
         let text = format!("SELECT version(), {}1 +{}", "CAST(".repeat(40), ")".repeat(40));
-        let parsed = crate::syntax::on_large_stack(|| Ok(super::parse(&text).map(drop))).unwrap();
+        let parsed = keystead_sql_syntax::on_large_stack(|| Ok(super::parse(&text).map(drop))).unwrap();
         assert_eq!(parsed.unwrap_err().0.code, "42601");
     }
 }

@@ -1,12 +1,12 @@
 //! `ALTER TABLE` and `ALTER VIEW`. They change definitions, and neither rows nor running jobs.
 
-use crate::catalog::{Entry, alter};
 use crate::session::objects::{Stored, keyword};
 use crate::session::tables::check_altered;
 use crate::session::{Error, Objects, Outcome, Result, Session};
-use crate::syntax::{Alteration, Change, Create, Definition, Name, ObjectKind};
 use crate::tables::CONNECTORS;
-use crate::tables::managed;
+use keystead_sql_planner::catalog::{Entry, alter};
+use keystead_sql_streaming::tables::managed;
+use keystead_sql_syntax::{Alteration, Change, Create, Definition, Name, ObjectKind};
 
 impl Session {
     pub(super) async fn alter(

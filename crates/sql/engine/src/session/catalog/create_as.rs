@@ -1,14 +1,14 @@
 //! `CREATE TABLE AS` and `REPLACE TABLE AS`: a `CREATE TABLE` with a query's columns, and an `INSERT` of its rows.
 
-use crate::catalog::databases::key_of;
-use crate::data::{Column, Details, SqlType};
-use crate::planner;
 use crate::session::statements::is_streaming;
 use crate::session::{Error, Outcome, Result, Session};
-use crate::syntax::{
+use crate::tables::CONNECTORS;
+use keystead_sql_planner as planner;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_syntax::{
     ColumnKind, Create, Definition, Insert, MAX_COLUMNS, Name, ObjectKind, Query, Statement, TableSyntax, Write,
 };
-use crate::tables::CONNECTORS;
+use keystead_sql_types::data::{Column, Details, SqlType};
 
 /// Puts a query's columns behind those that are only declared. A declaration of one of them gives it its type.
 fn add_columns(table: &mut TableSyntax, names: &[Name], selected: Vec<Column>, order: &[Name]) -> Result<()> {

@@ -1,9 +1,10 @@
 //! Creates, changes and drops databases, and gives statements the current one.
 
-use crate::catalog::databases::{self, DEFAULT_DATABASE, Database, RESERVED};
-use crate::catalog::is_default_qualifier;
 use crate::session::{Error, Objects, Outcome, Result, Session};
-use crate::syntax::{Name, Scope, Statement, Written, unknown};
+use keystead_sql_planner::catalog::databases::{Database, RESERVED};
+use keystead_sql_streaming::tables::holds_secret;
+use keystead_sql_syntax::databases::{self, DEFAULT_DATABASE, is_default_qualifier};
+use keystead_sql_syntax::{Name, Scope, Statement, Written, unknown};
 use std::borrow::Cow;
 
 /// Leaves room for a table's name in that of its map.
@@ -127,10 +128,7 @@ impl Session {
         let Database { comment, options } =
             objects.database(name)?.map(|name| objects.databases[name].0.clone()).unwrap_or_default();
         let options = options.into_iter().map(|(key, value)| {
-            [
-                format!("option:{key}"),
-                if crate::tables::holds_secret(&key, &value) { "******".to_owned() } else { value },
-            ]
+            [format!("option:{key}"), if holds_secret(&key, &value) { "******".to_owned() } else { value }]
         });
         let rows = [["name".to_owned(), name.text.clone()], ["comment".to_owned(), comment]];
         Ok(Outcome::text("DESCRIBE", ["info name", "info value"], rows.into_iter().chain(options)))

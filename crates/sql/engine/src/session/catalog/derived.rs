@@ -1,10 +1,11 @@
 //! Gives a table that declares no physical column those of its schema.
 
-use crate::data::Column;
 use crate::session::{Error, Result, Session, access};
-use crate::syntax::{ColumnKind, Create, Definition, MAX_COLUMNS, Name};
-use crate::tables::{CONNECTORS, Table};
+use crate::tables::CONNECTORS;
+use keystead_connectors::sql::Table;
 use keystead_sql_streaming::tables::derived;
+use keystead_sql_syntax::{ColumnKind, Create, Definition, MAX_COLUMNS, Name};
+use keystead_sql_types::data::Column;
 
 impl Session {
     pub(in crate::session) async fn with_derived_columns(&self, mut create: Create) -> Result<Create> {

@@ -7,8 +7,8 @@ mod derived;
 mod secrets;
 
 use super::{Outcome, Result, Session};
-use crate::syntax::{CatalogStatement, Statement};
 use futures::future::BoxFuture;
+use keystead_sql_syntax::{CatalogStatement, Statement};
 
 impl Session {
     /// Runs a statement that is part of another.

@@ -1,9 +1,10 @@
 //! The statements about secrets. A session never gets a stored value: only connectors do.
 
-use crate::catalog::Entry;
 use crate::session::{Error, Objects, Outcome, Result, Session};
-use crate::tables::secrets::{Change, Resolver, Users};
-use crate::tables::{self, Table};
+use crate::tables;
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::Entry;
+use keystead_sql_streaming::tables::secrets::{Change, Resolver, Users};
 use keystead_stream::ErrorKind;
 
 impl Session {

@@ -1,16 +1,16 @@
 //! The pipelines that live as long as their statements.
 
 use super::{Guard, Permitted};
-use crate::batch::MAP_CONNECTOR;
-use crate::dataflow::RESULT;
-use crate::plan::Op;
 use crate::session::access::{Need, Resource, Role};
 use crate::session::{Error, Lease, Result, job};
-use crate::tables::MapFormat;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use keystead_sql_batch::graph_job;
+use keystead_sql_planner::catalog::MAP_CONNECTOR;
+use keystead_sql_streaming::dataflow::RESULT;
+use keystead_sql_streaming::plan::Op;
+use keystead_sql_streaming::tables::MapFormat;
 
 /// A push takes no further event at this size.
 const PUSH_BYTES: usize = 768 << 10;

@@ -1,13 +1,13 @@
 //! Fills the peer's cache of plans, and runs statements from it.
 
-use crate::catalog::{Entry, TableEntry};
-use crate::planner::Parameter;
-use crate::planner::writes::RowPlanner;
-use crate::planner::writes::direct::Planner;
 use crate::session::objects::Objects;
 use crate::session::views::job_of_view;
 use crate::session::{Outcome, Resource, Result, Role, Rows, Session, Store};
-use crate::syntax::{self, Lookup, Statement, Write};
+use keystead_sql_planner::Parameter;
+use keystead_sql_planner::catalog::{Entry, TableEntry};
+use keystead_sql_planner::writes::RowPlanner;
+use keystead_sql_planner::writes::direct::Planner;
+use keystead_sql_syntax::{self as syntax, Lookup, Statement, Write};
 use keystead_sql_tables::plan::{Cached, Direct, Plan, Template};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! `COPY ... FROM STDIN`.
 
 use crate::session::{Result, Session};
-use crate::syntax::Copy;
+use keystead_sql_syntax::Copy;
 use keystead_sql_tables::Writer;
 use keystead_sql_tables::copy::Reader;
 use keystead_stream::{Error, ErrorKind};

@@ -1,12 +1,13 @@
 //! The map of a table: `CREATE TABLE` without a connector, `ALTER TABLE` and `TRUNCATE`.
 
-use crate::catalog::{Entry, TableEntry};
-use crate::data::{Column, SqlType};
 use crate::session::jobs::is_name_character;
 use crate::session::objects::Stored;
 use crate::session::{Error, Outcome, Result, Role, Session};
-use crate::syntax::{Create, Name};
-use crate::tables::{MapFormat, Table, managed};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::{Entry, TableEntry};
+use keystead_sql_streaming::tables::{MapFormat, managed};
+use keystead_sql_syntax::{Create, Name};
+use keystead_sql_types::data::{Column, SqlType};
 
 /// Refuses what the entries of a Redis stream could not give a table.
 fn check_mirror(table: &Table) -> Result<()> {

@@ -1,13 +1,14 @@
 //! Which views and jobs read an object, and what that means for `DROP`.
 
-use crate::catalog::Entry;
-use crate::catalog::databases::key_of;
-use crate::data::SqlType;
 use crate::session::objects::Objects;
 use crate::session::views::job_of_view;
 use crate::session::{Error, Outcome, Resource, Result, Role, Session};
-use crate::syntax::{Name, ObjectKind, Query, on_large_stack};
-use crate::tables::{MapFormat, Table, managed};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::Entry;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_streaming::tables::{MapFormat, managed};
+use keystead_sql_syntax::{Name, ObjectKind, Query, on_large_stack};
+use keystead_sql_types::data::SqlType;
 
 /// A view, and a name in its query.
 struct Edge {

@@ -3,7 +3,7 @@
 
 use crate::session::objects::Objects;
 use crate::session::{Error, Result, Role, Session};
-use crate::tables::Table;
+use keystead_connectors::sql::Table;
 
 const MAX_PREFIX_BYTES: usize = 256;
 

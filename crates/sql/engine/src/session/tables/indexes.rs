@@ -1,11 +1,11 @@
 //! Secondary indexes. They are part of their table's definition, and each partition builds its own.
 
-use crate::catalog::Entry;
 use crate::session::objects::{Objects, Stored};
 use crate::session::{Error, Outcome, Resource, Result, Role, Session};
-use crate::syntax::{IndexStatement, Name};
-use crate::tables::managed;
 use keystead_index::{Definition, Search, fingerprint};
+use keystead_sql_planner::catalog::Entry;
+use keystead_sql_streaming::tables::managed;
+use keystead_sql_syntax::{IndexStatement, Name};
 use keystead_sql_tables::Target;
 use keystead_sql_tables::store::Found;
 use std::collections::BTreeSet;

@@ -21,11 +21,10 @@ pub(super) use writes::STREAMING_WORDS;
 
 use super::objects::Objects;
 use super::{Error, Outcome, Result, Session};
-use crate::catalog::{Entry, TableEntry};
-use crate::planner::Parameter;
-use crate::syntax::Statement;
-use crate::syntax::{Grid, Name};
-use crate::tables::managed;
+use keystead_sql_planner::Parameter;
+use keystead_sql_planner::catalog::{Entry, TableEntry};
+use keystead_sql_streaming::tables::managed;
+use keystead_sql_syntax::{Grid, Name, Statement};
 
 impl Objects {
     /// The table of the grid that a statement changes.

@@ -2,20 +2,21 @@
 //! continues from a savepoint.
 
 use super::streams::{calls, followed_tables};
-use crate::data::Column;
-use crate::expr::Expr;
-use crate::plan::{Op, Plan};
 use crate::session::guard::Permitted;
 use crate::session::objects::Objects;
 use crate::session::state::SAVEPOINT_DIRECTORY;
 use crate::session::views::job_of_view;
 use crate::session::{Error, Outcome, Result, Session};
-use crate::syntax::{Create, Statement};
-use crate::tables::{Table, managed};
 use futures::future::BoxFuture;
-use keystead_sql_streaming::budget;
+use keystead_connectors::sql::Table;
 use keystead_sql_streaming::evolution::RECOVERY_PATH;
+use keystead_sql_streaming::plan::{Op, Plan};
+use keystead_sql_streaming::tables::managed;
+use keystead_sql_syntax::{Create, Statement};
 use keystead_sql_tables::store::NO_SUCH_MAP;
+use keystead_sql_types::budget;
+use keystead_sql_types::data::Column;
+use keystead_sql_types::expr::Expr;
 use keystead_stream::ErrorKind;
 use keystead_stream::engine::Cancellation;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! What tables of the grid need from the peer.
 
 use crate::session::{AppFunctions, Error, Result};
-use crate::tables::secrets::Origin;
+use keystead_sql_streaming::tables::secrets::Origin;
 use keystead_stream::{KeyFormat, MapCodec};
 use serde_json::Value as Json;
 

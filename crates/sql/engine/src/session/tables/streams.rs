@@ -1,19 +1,20 @@
 //! Tables, maps and materialized views as the inputs of streaming statements, and `FLUSH`.
 
 use super::job_of_hashes;
-use crate::catalog::databases::key_of;
-use crate::catalog::{Entry, TableEntry};
-use crate::expr::Expr;
-use crate::plan::{Op, Plan};
-use crate::planner;
 use crate::session::jobs::is_bounded;
 use crate::session::objects::Objects;
 use crate::session::restore::Savepoint;
 use crate::session::state::FOLLOW_VIEWS;
 use crate::session::views::job_of_view;
 use crate::session::{Error, Outcome, Resource, Result, Role, Session, Source};
-use crate::syntax::{Create, Definition, Name, Query, Statement};
-use crate::tables::{MapFormat, Table, managed};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner as planner;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::catalog::{Entry, TableEntry};
+use keystead_sql_streaming::plan::{Op, Plan};
+use keystead_sql_streaming::tables::{MapFormat, managed};
+use keystead_sql_syntax::{Create, Definition, Name, Query, Statement};
+use keystead_sql_types::expr::Expr;
 use keystead_stream::engine::savepoint::Purpose;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,14 +1,14 @@
 //! `SUBSCRIBE`, and pushed rows.
 
-use crate::data::Row;
-use crate::results::inserts;
 use crate::session::{Error, Objects, Outcome, Resource, Result, Role, Rows, Session, Source};
-use crate::syntax::{Name, Subscribe};
 use futures::{StreamExt, stream};
+use keystead_sql_streaming::results::inserts;
+use keystead_sql_syntax::{Name, Subscribe};
 use keystead_sql_tables::push::Push;
 use keystead_sql_tables::store::NO_SUCH_MAP;
 use keystead_sql_tables::subscription::Subscription;
 use keystead_sql_tables::{Rule, Target};
+use keystead_sql_types::data::Row;
 use std::sync::Arc;
 
 /// A running subscription, and the definitions that it was last compared with.

@@ -1,19 +1,19 @@
 //! `INSERT`, `UPDATE` and `DELETE` that go straight to a table's partitions.
 
-use crate::catalog::databases::key_of;
-use crate::catalog::{Entry, TableEntry};
-use crate::data::{Column, Row, SqlType};
-use crate::expr::RowEvaluator;
-use crate::planner::writes::{RowPlanner, is_default};
-use crate::planner::{self, Parameter};
 use crate::session::objects::Objects;
 use crate::session::{Error, Outcome, Result, Role, Rows, Session};
-use crate::syntax::{Name, Query, Statement, Verb, Write};
-use crate::tables::{MapFormat, managed};
 use datafusion::arrow::datatypes::DataType;
 use futures::TryStreamExt;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::catalog::{Entry, TableEntry};
+use keystead_sql_planner::writes::{RowPlanner, is_default};
+use keystead_sql_planner::{self as planner, Parameter};
+use keystead_sql_streaming::tables::{MapFormat, managed};
+use keystead_sql_syntax::{Name, Query, Statement, Verb, Write};
 use keystead_sql_tables::access::Condition;
 use keystead_sql_tables::{Edit, Rule, Writer, assign, check_assignment};
+use keystead_sql_types::data::{Column, Row, SqlType};
+use keystead_sql_types::expr::RowEvaluator;
 use keystead_stream::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -247,9 +247,7 @@ async fn propose_values(writer: &mut Writer, planner: &RowPlanner<'_>, write: &W
         for (expr, at) in exprs.iter().zip(&targets).filter(|(expr, _)| !is_default(expr)) {
             let value = planner.value(expr, &table.columns[*at], query, &mut casts);
             let value = value.map_err(|error| error.at(format!("row {number}")))?;
-            keystead_sql_streaming::budget::charge(keystead_sql_streaming::budget::size::of_row(
-                std::slice::from_ref(&value),
-            ))?;
+            keystead_sql_types::budget::charge(keystead_sql_types::budget::size::of_row(std::slice::from_ref(&value)))?;
             row[*at] = Some(value);
         }
         rows.push(row);

@@ -3,16 +3,17 @@
 //! In UTC, plans have one type of timestamp. Drivers convert from their own time zone only if they are told
 //! `timestamptz`, so this is traced by the names of the columns. In other zones, results have only local times.
 
-use crate::catalog::Entry;
-use crate::catalog::databases::key_of;
-use crate::data::SqlType;
-use crate::planner::{self, Parameter, writes::parameter_of};
 use crate::session::{Error, Result, Session};
-use crate::syntax::{Statement, Verb, Write};
-use crate::tables::{Table, managed};
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SetExpr, visit_expressions};
-use keystead_sql_streaming::data::instants;
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::Entry;
+use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::writes::parameter_of;
+use keystead_sql_planner::{self as planner, Parameter};
 use keystead_sql_streaming::plan::zones::column_type;
+use keystead_sql_streaming::tables::managed;
+use keystead_sql_syntax::{Statement, Verb, Write};
+use keystead_sql_types::data::{SqlType, instants};
 use keystead_stream::engine::windows::Zone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

@@ -1,9 +1,9 @@
 //! Each kind of change, against a job that never stopped.
 
 use super::{Job, plan};
-use crate::functions::Functions;
 use crate::tables::CONNECTORS;
 use keystead_sql_streaming::evolution::{self, Fate, Options, Output};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::engine::savepoint::Channel;
 
 /// The savepoint is taken after the rows whose `id` is below this.

@@ -2,12 +2,12 @@
 
 use super::changes::{CUT, inserts};
 use super::{Job, plan};
-use crate::data::{SqlType, Value};
 use crate::dataflow;
-use crate::expr::Expr;
-use crate::functions::Functions;
-use crate::plan::{Node, Op, Plan};
 use keystead_sql_streaming::evolution::{Options, graft, is_equivalent};
+use keystead_sql_streaming::plan::{Node, Op, Plan};
+use keystead_sql_types::data::{SqlType, Value};
+use keystead_sql_types::expr::Expr;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::testing::Setup;
 
 const SUMS: &str = "o k kv: SELECT k, SUM(a) FROM e WHERE id > 0 GROUP BY k";

@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods)]
 
 use super::*;
-use crate::data::Row;
+use keystead_sql_types::data::Row;
 use keystead_stream::engine::Kind;
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Debezium's events as databases produce them: repeated, and with partial rows.
 
 use super::{insert, plan, query, start};
-use crate::plan::Op;
+use keystead_sql_streaming::plan::Op;
 use keystead_stream::testing::Setup;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;

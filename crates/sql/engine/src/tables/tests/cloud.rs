@@ -1,8 +1,9 @@
 //! Object stores, OpenSearch and Kinesis in SQL, against the servers of `.ci/servers`.
 #![allow(clippy::disallowed_methods)]
 
-use super::servers::{server, unique};
+use super::servers::unique;
 use super::{insert, plan, query, redact};
+use keystead_testkit::require_server as server;
 
 #[cfg(any(feature = "elasticsearch", feature = "kinesis"))]
 fn curl(arguments: &[&str]) -> String {

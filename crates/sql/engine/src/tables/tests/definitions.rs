@@ -49,7 +49,7 @@ fn secrets_are_hidden_wherever_an_option_holds_them() {
         'url' = 'jdbc:postgresql://u:hunter2@127.0.0.1/d'); INSERT INTO t SELECT a FROM t";
     let plan = plan(script).unwrap();
     let graph = crate::dataflow::build(&plan, &Default::default()).unwrap().graph().to_string();
-    let shown = format!("{plan:?} {} {graph}", crate::planner::explain(&plan));
+    let shown = format!("{plan:?} {} {graph}", keystead_sql_streaming::plan::explain(&plan));
     assert!(shown.contains("127.0.0.1") && !shown.contains("hunter2"), "{shown}");
 }
 

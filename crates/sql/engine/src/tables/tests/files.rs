@@ -1,6 +1,7 @@
 //! The connector `filesystem`.
 
 use super::{insert, plan, query, query_in, result, start};
+use keystead_sql_streaming::plan::Plan;
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, ErrorPolicy};
 use std::fs;
@@ -44,7 +45,7 @@ fn a_bad_line_names_its_file_line_and_column_and_follows_the_error_policy() {
     assert_eq!((error.kind(), error.cause()), (ErrorKind::BadInput, "'x' is not a valid INT"));
     assert_eq!(error.location(), format!("{}, line 4, column id", path.display()));
 
-    let plan = crate::plan::Plan { on_error: ErrorPolicy::DeadLetter, ..plan(&script).unwrap() };
+    let plan = Plan { on_error: ErrorPolicy::DeadLetter, ..plan(&script).unwrap() };
     for setup in Setup::both() {
         let mut harness = start(&plan, setup).unwrap();
         harness.run_to_end().unwrap();
@@ -126,7 +127,7 @@ fn a_header_is_never_read_as_a_row() {
     fs::write(dir.path().join("in.csv"), "id,name,amt\n1,Ann,5\n").unwrap();
     let script =
         format!("{} SELECT * FROM t", table("id INT, name STRING, amount INT", dir.path(), "'format' = 'csv'"));
-    let plan = crate::plan::Plan { on_error: ErrorPolicy::DeadLetter, ..plan(&script).unwrap() };
+    let plan = Plan { on_error: ErrorPolicy::DeadLetter, ..plan(&script).unwrap() };
     let mut harness = start(&plan, Setup::restoring()).unwrap();
     harness.run_to_end().unwrap();
     assert_eq!(result(&mut harness, &plan), ["1|Ann|5"]);

@@ -1,7 +1,8 @@
 //! The format `json`.
 
 use super::{plan, query, result, start};
-use crate::plan::Op;
+use keystead_sql_streaming::plan::Op;
+use keystead_sql_streaming::plan::Plan;
 use keystead_stream::Result;
 use keystead_stream::testing::Setup;
 
@@ -55,7 +56,7 @@ fn a_stored_plan_keeps_skipping_or_reading_arrays_also_when_it_is_planned_again(
     let options = "'connector' = 'filesystem', 'format' = 'json', 'json.ignore-parse-errors' = 'true'";
     let script = format!("CREATE TABLE t (n INT) WITH ({options}, 'path' = '{}'); TABLE t", file.path().display());
     for (format, reads_arrays, expected) in [(1, None, &["2"][..]), (2, Some("true"), &["1", "2"])] {
-        let mut stored = crate::plan::Plan { format, ..plan(&script).unwrap() };
+        let mut stored = Plan { format, ..plan(&script).unwrap() };
         let Op::Scan(scan) = &mut stored.nodes[0].op else { panic!("a plan starts with a scan") };
         scan.table.options.extend(reads_arrays.map(|value| ("json.read-arrays".to_owned(), value.to_owned())));
         let saved = keystead_sql_streaming::migrate::plan(stored).unwrap();
@@ -63,7 +64,7 @@ fn a_stored_plan_keeps_skipping_or_reading_arrays_also_when_it_is_planned_again(
         harness.run_to_end().unwrap();
         assert_eq!(result(&mut harness, &saved), expected);
 
-        let mut settings = crate::planner::Settings::default();
+        let mut settings = keystead_sql_planner::Settings::default();
         settings.follow(&saved);
         assert_eq!(super::plan_with(&script, settings).unwrap(), saved);
     }
@@ -73,12 +74,12 @@ fn a_stored_plan_keeps_skipping_or_reading_arrays_also_when_it_is_planned_again(
 fn a_stored_plan_whose_table_asks_to_read_arrays_is_unchanged_when_it_is_planned_again() {
     let script = "CREATE TABLE t (n INT) WITH ('connector' = 'filesystem', 'path' = '/unused', 'format' = 'json',
         'json.ignore-parse-errors' = 'true', 'json.read-arrays' = 'true'); TABLE t";
-    let mut stored = crate::plan::Plan { format: 2, ..plan(script).unwrap() };
+    let mut stored = Plan { format: 2, ..plan(script).unwrap() };
     let Op::Scan(scan) = &mut stored.nodes[0].op else { panic!("a plan starts with a scan") };
     scan.table.options.insert("json.read-arrays".to_owned(), "true".to_owned());
     let saved = keystead_sql_streaming::migrate::plan(stored).unwrap();
 
-    let mut settings = crate::planner::Settings::default();
+    let mut settings = keystead_sql_planner::Settings::default();
     settings.follow(&saved);
     assert_eq!(super::plan_with(script, settings).unwrap(), saved);
 }

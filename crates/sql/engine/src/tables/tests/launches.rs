@@ -1,7 +1,5 @@
 //! What a session launches for an insert into a map without a primary key, and what it sends to partitions.
 
-use crate::data::{Column, Row, SqlType, Value};
-use crate::functions::Functions;
 use crate::session::job::{self, SavedPlan};
 use crate::session::{
     Caller, DEFAULT_MEMORY_BYTES, Engine, Entries, Entry, Error, Host, Job, Lease, MapInfo, Outputs, Reply, Request,
@@ -9,6 +7,8 @@ use crate::session::{
 };
 use bytes::Bytes;
 use futures::TryStreamExt;
+use keystead_sql_types::data::{Column, Row, SqlType, Value};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::ErrorPolicy;
 use keystead_stream::engine::savepoint::Metadata;
 use parking_lot::Mutex;
@@ -70,7 +70,7 @@ async fn an_unchanged_job_runs_its_saved_plan_and_a_changed_one_is_planned() {
     assert_eq!(restore(script("n > 1")).await, saved);
     let lenient = restore(format!("SET 'pipeline.on-error' = 'dead-letter'; {}", script("n > 1"))).await;
     assert_eq!((&lenient.nodes, lenient.on_error), (&saved.nodes, ErrorPolicy::DeadLetter));
-    assert!(crate::plan::explain(&restore(script("n > 3")).await).contains("n > 3"));
+    assert!(keystead_sql_streaming::plan::explain(&restore(script("n > 3")).await).contains("n > 3"));
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! Maps as sinks and lookup tables, and the stages that serve all upsert connectors.
 
 use super::{changelog, insert, plan, query, result, start};
-use crate::data::{Column, Row, SqlType, Value};
-use crate::plan::Op;
-use crate::tables::{MapFormat, values};
+use keystead_connectors::sql::Table;
+use keystead_sql_streaming::plan::Op;
+use keystead_sql_streaming::tables::{MapFormat, values};
+use keystead_sql_types::data::{Column, Row, SqlType, Value};
 use keystead_stream::MapCodec;
 use keystead_stream::engine::Kind;
 use keystead_stream::testing::Setup;
@@ -73,7 +74,7 @@ fn a_map_without_a_key_holds_each_row_as_often_as_it_occurs() {
 fn entries_of_every_codec_are_rows() {
     let format = |key: &[usize], columns: &[SqlType]| {
         let columns = columns.iter().zip(["a", "b", "c"]).map(|(ty, name)| Column::new(name, ty.clone())).collect();
-        MapFormat::new(&crate::tables::Table { primary_key: key.to_vec(), ..values("m", columns, Vec::new()) }).unwrap()
+        MapFormat::new(&Table { primary_key: key.to_vec(), ..values("m", columns, Vec::new()) }).unwrap()
     };
     let read = |format: &MapFormat, key: &[u8], codec, value: &[u8]| {
         let mut row = Row::new();

@@ -18,15 +18,16 @@ mod secrets;
 mod servers;
 mod writers;
 
-use crate::catalog::Catalog;
-use crate::data::text::to_text;
 use crate::dataflow::{self, testing};
-use crate::functions::Functions;
-use crate::plan::Plan;
-use crate::planner::{self, Settings};
-use crate::syntax::{self, Statement};
 use crate::tables::CONNECTORS;
-use crate::tables::{Table, values};
+use keystead_connectors::sql::Table;
+use keystead_sql_planner::catalog::Catalog;
+use keystead_sql_planner::{self as planner, Settings};
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_streaming::tables::values;
+use keystead_sql_syntax::{self as syntax, Statement};
+use keystead_sql_types::data::text::to_text;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::Result;
 use keystead_stream::testing::{Harness, Setup};
 
@@ -37,7 +38,7 @@ fn plan(script: &str) -> Result<Plan> {
 
 /// Contacts the tables of a plan that has no secrets.
 fn probe(plan: &Plan) -> Result<()> {
-    super::probe(plan, &super::secrets::Resolver::of(&Functions::new()))
+    super::probe(plan, &keystead_sql_streaming::tables::secrets::Resolver::of(&Functions::new()))
 }
 
 fn plan_with(script: &str, mut settings: Settings) -> Result<Plan> {
@@ -62,7 +63,7 @@ fn start(plan: &Plan, setup: Setup) -> Result<Harness> {
 /// The rows of a query's result so far, sorted, each as text with `|` between its values.
 fn result(harness: &mut Harness, plan: &Plan) -> Vec<String> {
     let columns = &plan.nodes.last().unwrap().columns;
-    let line = |row: crate::data::Row| {
+    let line = |row: keystead_sql_types::data::Row| {
         row.iter().zip(columns).map(|(value, column)| to_text(value, &column.ty)).collect::<Vec<_>>().join("|")
     };
     testing::apply(testing::take(harness, plan).unwrap()).into_iter().map(line).collect()

@@ -2,10 +2,11 @@
 
 use super::{plan, query_in, start};
 use crate::dataflow;
-use crate::functions::Functions;
 use crate::tables::CONNECTORS;
 use keystead_connectors::store::Store;
 use keystead_sql_streaming::evolution;
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_types::functions::Functions;
 use keystead_stream::testing::{Harness, Setup};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ fn table(dir: &TempDir, options: &str) -> String {
     format!("CREATE TABLE t (n INT, h INT) PARTITIONED BY (h) WITH ({place}, {options});")
 }
 
-fn insert(dir: &TempDir, options: &str, partition: &str) -> crate::plan::Plan {
+fn insert(dir: &TempDir, options: &str, partition: &str) -> Plan {
     plan(&format!("{SOURCE} {} INSERT INTO t SELECT n, {partition} FROM s", table(dir, options))).unwrap()
 }
 

@@ -1,12 +1,13 @@
 //! Avro and Protobuf in SQL. Some tests need `eval "$(.ci/servers start kafka registry)"`.
 
-use super::servers::server;
 use super::{insert, plan, query, result, start};
-use crate::plan::Plan;
-use crate::tables::{CONNECTORS, Table, values};
-use keystead_sql_streaming::tables::derived;
+use crate::tables::CONNECTORS;
+use keystead_connectors::sql::Table;
+use keystead_sql_streaming::plan::Plan;
+use keystead_sql_streaming::tables::{derived, values};
 use keystead_stream::testing::Setup;
 use keystead_stream::{ErrorKind, ErrorPolicy};
+use keystead_testkit::require_server as server;
 use std::process::Command;
 
 /// What `fastavro` has written, and the script that runs it and Confluent's serializers.

@@ -1,16 +1,18 @@
 //! The connectors, with placeholders for their secrets.
 
-use crate::data::{Column, SqlType};
-use crate::tables::secrets::Resolver;
-use crate::tables::{self, CONNECTORS, Table};
+use crate::tables::{self, CONNECTORS};
 use keystead_connectors::secrets::PLACEHOLDER;
+use keystead_connectors::sql::Table;
+use keystead_sql_streaming::tables::secrets::{self, Resolver};
+use keystead_sql_streaming::tables::values;
+use keystead_sql_types::data::{Column, SqlType};
 
 /// A table with the options in `key=value key=value`.
 fn table(options: &str) -> Table {
     let pairs = options.split_whitespace().filter_map(|pair| pair.split_once('='));
     Table {
         options: pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        ..tables::values("t", vec![Column::new("a", SqlType::String)], Vec::new())
+        ..values("t", vec![Column::new("a", SqlType::String)], Vec::new())
     }
 }
 
@@ -34,6 +36,6 @@ fn every_connector_takes_the_placeholders() {
         tables::check(&table).unwrap();
         let target = CONNECTORS.find(&table).unwrap().target(&Resolver::placeholders(&table)).unwrap();
         assert!(!target.label.contains(PLACEHOLDER), "{options}");
-        assert!(tables::secrets::has_any(&table), "{options}");
+        assert!(secrets::has_any(&table), "{options}");
     }
 }

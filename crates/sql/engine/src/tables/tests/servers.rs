@@ -93,7 +93,7 @@ fn postgres_gets_the_changes_of_different_keys_in_order_and_its_refusals_are_dea
     let source = changelog("s", "k INT, seat STRING", "-U,1,a; +U,1,x; -U,2,b; +U,2,a; +I,3,long; -U,1,x; +U,1,b");
     let table = jdbc(&url, &name, "k INT PRIMARY KEY NOT ENFORCED, seat STRING");
     let plan = super::plan(&format!("{source} {table} INSERT INTO {name} SELECT * FROM s")).unwrap();
-    let plan = crate::plan::Plan { on_error: keystead_stream::ErrorPolicy::DeadLetter, ..plan };
+    let plan = keystead_sql_streaming::plan::Plan { on_error: keystead_stream::ErrorPolicy::DeadLetter, ..plan };
     let mut harness = super::start(&plan, Setup::batched().partitions(1)).unwrap();
     harness.run_to_end().unwrap();
     assert_eq!(psql(&url, &name, "TABLE @ ORDER BY k"), "1|b\n2|a\n");
@@ -126,7 +126,7 @@ pub(super) mod kafka {
     }
 
     /// Runs a plan to the end of a topic.
-    pub(crate) fn run(plan: &crate::plan::Plan, topic: &str) -> keystead_stream::Result<Harness> {
+    pub(crate) fn run(plan: &keystead_sql_streaming::plan::Plan, topic: &str) -> keystead_stream::Result<Harness> {
         let (mut harness, deadline) = (start(plan, Setup::batched())?, Instant::now() + Duration::from_secs(60));
         let scan = format!("scan-{topic}");
         while harness.watermark(&scan)? < keystead_stream::Timestamp::MAX {

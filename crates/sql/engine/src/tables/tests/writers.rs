@@ -2,11 +2,11 @@
 
 use super::{changelog, insert, plan_with, start};
 use crate::dataflow;
-use crate::functions::Functions;
-use crate::plan::{Op, Plan};
-use crate::planner::Settings;
 use crate::tables::CONNECTORS;
+use keystead_sql_planner::Settings;
 use keystead_sql_streaming::evolution::{self, Options};
+use keystead_sql_streaming::plan::{Op, Plan};
+use keystead_sql_types::functions::Functions;
 use keystead_stream::testing::{Harness, Setup};
 use serde_json::Value as Json;
 use std::sync::Arc;

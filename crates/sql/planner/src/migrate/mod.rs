@@ -1,0 +1,3 @@
+//! Reads the definitions of earlier releases, and gives them the meaning that they had.
+
+pub(crate) mod views;

@@ -71,7 +71,9 @@ async fn wrong_jobs_in_a_data_directory_stop_and_one_that_is_confirmed_continues
     until_it_selects(&archive, "SELECT COUNT(*) AS n FROM sums", "\"n\"\n0\n").await;
 
     let as_the_job = |statement: &str| format!("SET 'pipeline.name' = 'sums'; {statement}");
-    archive.assert_refused(&["sql", "-e", &as_the_job(&archive.text("job.sql"))], &["exists"]);
+    archive.assert_refused(&["sql", "-e", &as_the_job(&archive.text("job.sql"))], &["does not give", "SAVEPOINT"]);
+    let with_ttl = format!("SET 'table.exec.state.ttl' = '1 h'; {}", as_the_job(SUM_OF_ALL_KEYS));
+    archive.assert_refused(&["sql", "-e", &with_ttl], &["other settings"]);
     archive.run(&["sql", "-e", &as_the_job(SUM_OF_ALL_KEYS)]);
     // Only the state has the first two values, 1 and 10.
     until_it_selects(&archive, "SELECT * FROM sums", "\"v\",\"total\"\n100,111\n").await;

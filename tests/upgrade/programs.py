@@ -10,6 +10,14 @@ from pathlib import Path
 from peers import PATIENCE, Grid, say
 from python_load import package_folder
 
+PRINT_SQL_ERROR = """
+import keystead
+try:
+    keystead.connect().sql("SELECT 1").fetchall()
+except keystead.KeysteadError as error:
+    print(error)
+"""
+
 
 def check_command(grid: Grid) -> None:
     run = partial(grid.run, grid.old)
@@ -83,16 +91,13 @@ def check_examples(grid: Grid) -> None:
     if not grid.release.is_first:
         blocks = re.findall(r"^```python\n(.*?)^```", (source / "clients/python/README.md").read_text(), re.M | re.S)
         assert blocks
-        script = "".join(blocks).replace("keystead.connect()", f"keystead.connect(timeout={PATIENCE})")
-        if grid.release.has_tables:
-            check_sql_is_refused(grid)
-        python(grid, [], "-c", script)
-        say("the examples of the old Python package work with today's")
-
-
-def check_sql_is_refused(grid: Grid) -> None:
-    """The clients of 0.1.2 would miss warnings and row counts, so the changelog has them upgraded with the peers."""
-    script = "import keystead\ntry: list(keystead.connect().sql('SELECT 1'))\nexcept keystead.KeysteadError as e: print(e)"
-    refusal = python(grid, [package_folder(grid.release)], "-c", script)
-    assert "KS1001" in refusal and "upgrade" in refusal, refusal
-    say("the old Python package is told to upgrade for SQL")
+        blocks = [block.replace("keystead.connect()", f"keystead.connect(timeout={PATIENCE})") for block in blocks]
+        with_sql = [block for block in blocks if "grid.sql(" in block]
+        without_sql = [block for block in blocks if block not in with_sql]
+        old_package = [package_folder(grid.release)]
+        python(grid, old_package, "-c", "".join(without_sql))
+        # The old package would miss warnings and row counts, so the changelog has it upgraded for SQL.
+        refusal = python(grid, old_package, "-c", PRINT_SQL_ERROR)
+        assert "KS1001" in refusal and "upgrade" in refusal, refusal
+        python(grid, [], "-c", f"import keystead\ngrid = keystead.connect(timeout={PATIENCE})\n" + "".join(with_sql))
+        say("the old Python examples work, those with SQL on today's package")

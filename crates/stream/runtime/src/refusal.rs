@@ -34,14 +34,16 @@ pub(crate) fn check_restore(dataflow: &Dataflow, view: &MetaView) -> Result<()> 
 
 impl Runtime {
     /// The work that fails a refused pipeline. It waits until all shards have loaded the savepoint that the pipeline
-    /// starts from, since a failed pipeline loads nothing more.
+    /// starts from, since a failed pipeline loads nothing more, and until a backup is restored, which may pause it.
     pub(crate) fn fail_if_refused(&self, row: &PipelineRow, launched: &Launched) -> Option<BoxFuture<'static, ()>> {
         let error = coded(launched.dataflow.refusal.as_ref()?);
         let runtime = self.myself.upgrade()?;
         let row = row.clone();
         let hub = launched.hub.clone();
         Some(Box::pin(async move {
-            while row.restore.is_some() && !runtime.has_loaded(&row).await {
+            while is_restoring_backup(&runtime.env.cluster.view())
+                || (row.restore.is_some() && !runtime.has_loaded(&row).await)
+            {
                 clock::sleep(PROBE_PAUSE).await;
             }
             hub.conclude(Conclusion::Failed(error));

@@ -53,6 +53,13 @@ pub(super) fn with_verdict(arguments: &Json, is_equivalent: bool) -> Json {
     arguments
 }
 
+fn from_savepoint() -> String {
+    format!(
+        "SET '{RECOVERY_PATH}' to the job's savepoint (STOP JOB ... WITH SAVEPOINT takes one) and run its statement, which \
+         keeps the state that fits; see docs/SQL-CHANGES.md"
+    )
+}
+
 impl Legacy {
     /// `None` if the plan was stored in today's format.
     pub(crate) fn of(stored: &Plan, arguments: &Json) -> Option<Legacy> {
@@ -65,7 +72,30 @@ impl Legacy {
 
     /// A job's arguments once its launch has been repeated with the same plan, if that tells something new.
     pub(crate) fn confirm(&self, arguments: &Json) -> Option<Json> {
-        self.lacks_corrections().then(|| with_verdict(arguments, true))
+        if !self.lacks_corrections() {
+            return None;
+        }
+        let mut confirmed = with_verdict(arguments, true);
+        // A stored text is that of a statement which gave another plan, and must not pass for this plan's.
+        confirmed.as_object_mut()?.remove(STATEMENT);
+        Some(confirmed)
+    }
+
+    /// Why a launch with the plan `fresh` does not confirm the job's own. The usual advice for a name that is taken would
+    /// lose the job's state.
+    pub(crate) fn mismatch(&self, launched: &Plan, fresh: &Plan) -> Option<Error> {
+        if !self.lacks_corrections() {
+            return None;
+        }
+        let (cause, remedy) = if launched.nodes == fresh.nodes {
+            (
+                "a job with this name exists, and has a plan of 0.1.1 with other settings",
+                "SET 'table.exec.state.ttl' and 'pipeline.on-error' to the values that the job had".to_owned(),
+            )
+        } else {
+            ("a job with this name exists, and has a plan of 0.1.1 that this statement does not give", from_savepoint())
+        };
+        Some(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy))
     }
 
     /// Whether `saved` is a right plan of a job, of which `fresh` is today's plan.
@@ -98,18 +128,17 @@ impl Legacy {
     /// Why the plan must not run. A wrong plan is often the right plan of another statement, so only the statement can
     /// clear one.
     pub(crate) fn refusal(&self) -> Option<Error> {
-        let from_savepoint = format!(
-            "SET '{RECOVERY_PATH}' to the job's savepoint (STOP JOB ... WITH SAVEPOINT takes one) and run its statement, \
-             which keeps the state that fits; see docs/SQL-CHANGES.md"
-        );
         let (cause, remedy) = match self {
             Legacy::Corrected { .. } => return None,
             Legacy::Unchecked => (
                 "the job has a plan of 0.1.1, which may be wrong and has not been compared with its statement",
-                format!("if the job exists, run its INSERT again with its 'pipeline.name'; or {from_savepoint}"),
+                format!(
+                    "for an INSERT job that exists, run it again with its 'pipeline.name'; otherwise {}",
+                    from_savepoint()
+                ),
             ),
             Legacy::Differs => {
-                ("the job has a plan of 0.1.1, and its statement gives another one today", from_savepoint)
+                ("the job has a plan of 0.1.1, and its statement gives another one today", from_savepoint())
             }
         };
         Some(Error::new(ErrorKind::Invalid, cause).with_remedy(remedy))

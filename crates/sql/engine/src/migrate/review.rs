@@ -1,19 +1,18 @@
 //! Plans a materialized view of 0.1.1 again, from its definition, and records whether its job has the right plan.
 
 use super::jobs::{Legacy, with_verdict};
-use super::unchanged;
-use crate::session::fingerprint::Job;
 use crate::session::job::SavedPlan;
 use crate::session::planning::plan_materialized_view;
 use crate::session::views::view_of_job;
 use crate::session::{Caller, Engine, Error, Objects, Resource, Result, Role, Session};
 use futures::future::BoxFuture;
 use keystead_connectors::sql::Table;
+use keystead_connectors::sql::options::IDLE_TIMEOUT;
 use keystead_sql_planner::Settings;
-use keystead_sql_planner::catalog::Entry;
+use keystead_sql_planner::catalog::{Catalog, Entry};
 use keystead_sql_streaming::evolution::is_equivalent;
 use keystead_sql_streaming::plan::{LookupJoin, Op, Plan, Scan};
-use keystead_sql_syntax as syntax;
+use keystead_sql_syntax::{self as syntax, Statement};
 use keystead_sql_types::budget;
 use keystead_stream::ErrorKind;
 use serde_json::Value as Json;
@@ -42,34 +41,49 @@ impl Engine {
 async fn review(session: &Session, job: &str, arguments: &Json) -> Result<()> {
     let Ok(SavedPlan { plan, legacy: Some(Legacy::Unchecked), .. }) = SavedPlan::read(arguments) else { return Ok(()) };
     let objects = session.objects().await?;
-    let Some(is_right) = view_of_job(job).and_then(|view| check_view(view, &plan, &objects)) else { return Ok(()) };
-    session.shared.host.amend_job(job, arguments, &with_verdict(arguments, is_right)).await
+    let Some(statement) = view_of_job(job).and_then(|view| definition_of(view, &plan, &objects.catalog)) else {
+        return Ok(());
+    };
+    match plan_materialized_view(&statement, &objects, settings_of(&plan, &objects.catalog)?) {
+        Ok(fresh) => {
+            session.shared.host.amend_job(job, arguments, &with_verdict(arguments, agree(&plan, &fresh))).await
+        }
+        // No verdict is recorded, since another peer may have a function that this one lacks.
+        Err(error) => {
+            tracing::warn!(pipeline = job, %error, "the definition of a view cannot be planned, so its job stays stopped");
+            Ok(())
+        }
+    }
 }
 
-/// The [`verdict`] on `saved`, which writes a view. `None` also if the catalogue no longer has the view.
-fn check_view(view: &str, saved: &Plan, objects: &Objects) -> Option<bool> {
-    let entry = objects.catalog.entries.get(view).filter(|entry| matches!(entry, Entry::MaterializedView(_)))?;
+/// The statement that creates a view, if the catalogue still has the view and `saved` writes it.
+fn definition_of(view: &str, saved: &Plan, catalog: &Catalog) -> Option<Statement> {
+    let entry = catalog.entries.get(view).filter(|entry| matches!(entry, Entry::MaterializedView(_)))?;
     let Op::Insert(written) = &saved.nodes.last()?.op else { return None };
-    let statement = syntax::parse(&entry.to_sql(view)).ok()?.pop().filter(|_| written.name == view)?;
+    syntax::parse(&entry.to_sql(view)).ok()?.pop().filter(|_| written.name == view)
+}
+
+/// The settings of the session that made a plan, as far as they shape its nodes.
+pub(super) fn settings_of(saved: &Plan, catalog: &Catalog) -> Result<Settings> {
     let mut settings = Settings::default();
     settings.follow(saved);
     settings.follows_clock = true;
-    let fresh = plan_materialized_view(&statement, objects, settings).ok()?;
-    let job = Job::new(&statement, &[], &objects.catalog, &objects.functions).ok()?;
-    verdict(saved, &fresh, &job)
+    // The session's idle timeout was copied to each table that had none.
+    for table in tables_read(saved) {
+        let has_own = matches!(
+            catalog.entries.get(&table.name),
+            Some(Entry::Table(entry)) if entry.table.options.contains_key(IDLE_TIMEOUT)
+        );
+        if !has_own && let Some(timeout) = table.options.get(IDLE_TIMEOUT) {
+            settings.set("table.exec.source.idle-timeout", timeout)?;
+        }
+    }
+    Ok(settings)
 }
 
-/// Whether `saved` is a right plan of a job, of which `fresh` is today's plan. `None` if the tables or views that it reads
-/// may have been altered since, so that a difference would prove nothing.
-pub(super) fn verdict(saved: &Plan, fresh: &Plan, job: &Job<'_>) -> Option<bool> {
-    if !tables_read(fresh).all(|table| tables_read(saved).any(|other| other == table)) {
-        return None;
-    }
-    if is_equivalent(saved, fresh) {
-        return Some(true);
-    }
-    let may_be_altered = job.entries.iter().any(|(name, entry)| unchanged::may_be_altered(saved, fresh, name, entry));
-    (!may_be_altered).then_some(false)
+/// Whether two plans compute the same from the same tables.
+pub(super) fn agree(saved: &Plan, fresh: &Plan) -> bool {
+    tables_read(fresh).all(|table| tables_read(saved).any(|other| other == table)) && is_equivalent(saved, fresh)
 }
 
 fn tables_read(plan: &Plan) -> impl Iterator<Item = &Table> {

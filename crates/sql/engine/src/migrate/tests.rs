@@ -1,7 +1,7 @@
 //! Plans without a fingerprint. Today's plan of one statement stands in for an earlier release's plan of another.
 
 use super::jobs::{Legacy, awaits_review, with_verdict};
-use super::review::verdict;
+use super::review::{agree, settings_of};
 use crate::session::fingerprint::Job;
 use crate::session::job::{self, SavedPlan};
 use crate::session::tests::{Script, plan};
@@ -126,22 +126,34 @@ fn a_changed_computed_column_of_a_lookup_table_is_a_change() {
 }
 
 #[test]
-fn a_view_is_not_found_wrong_for_a_definition_that_was_altered_since() {
-    for (source, from, to, expected) in [
-        ("t", "v > 1", "v > 1", Some(true)),
-        ("t", "v > 1", "v > 2", Some(false)),
-        ("t", "v > 1", "f > 1", Some(false)),
-        ("t", "v * 2", "v * 3", None),
-        ("t", "ts AS ts", "ts AS ts - INTERVAL '1' SECOND", None),
-        ("large", "v > 5", "v > 5", Some(true)),
-        ("large", "v > 5", "v > 6", None),
+fn a_view_is_confirmed_only_by_a_definition_that_computes_the_same() {
+    let query = "SELECT SUM(twice) OVER (PARTITION BY k ORDER BY ts) AS x FROM large WHERE v < 9";
+    let now = format!("{TABLES} CREATE MATERIALIZED VIEW m AS {query}");
+    for (from, to, expected) in [
+        ("v < 9", "9 > v", true),
+        ("CREATE MATERIALIZED", "SET 'table.exec.source.idle-timeout' = '1 min'; CREATE MATERIALIZED", true),
+        ("v < 9", "v < 8", false),
+        ("v > 5", "v > 6", false),
+        ("v * 2", "v * 3", false),
+        ("ts AS ts", "ts AS ts - INTERVAL '1' SECOND", false),
     ] {
-        let query = format!("SELECT SUM(twice) OVER (PARTITION BY k ORDER BY ts) AS x FROM {source} WHERE v > 1");
-        let planned = format!("{TABLES} CREATE MATERIALIZED VIEW m AS {query}");
-        let saved = plan(&planned, None);
-        let now = planned.replace(from, to);
+        let saved = plan(&now.replace(from, to), None);
         let Script { statement, catalog, .. } = Script::parse(&now);
-        let job = Job::new(&statement, &[], &catalog, &Functions::default()).unwrap();
-        assert_eq!(verdict(&saved, &plan(&now, Some(&saved)), &job), expected, "{source}: {to}");
+        let settings = settings_of(&saved, &catalog).unwrap();
+        let fresh = planner::plan(&statement, &catalog, &settings, &Functions::default(), &[], CONNECTORS).unwrap();
+        assert_eq!(agree(&saved, &fresh), expected, "{to}");
     }
+}
+
+#[test]
+fn a_plan_that_another_statement_has_confirmed_does_not_pass_for_that_of_its_stored_text() {
+    let now = insert("SELECT SUM(v) AS x FROM t WHERE v > 1 GROUP BY k");
+    let Script { statement, catalog, settings } = Script::parse(&now);
+    let mut arguments = released(plan(&now.replace("WHERE v > 1", ""), None));
+    arguments[job::STATEMENT] = job::text_of(&statement).into();
+    let confirmed = SavedPlan::read(&arguments).unwrap().legacy.unwrap().confirm(&arguments).unwrap();
+
+    let SavedPlan { plan: saved, legacy, .. } = SavedPlan::read(&confirmed).unwrap();
+    let job = Job::new(&statement, &[], &catalog, &Functions::default()).unwrap();
+    assert!(!legacy.unwrap().is_plan_of(&saved, &job, &settings, &plan(&now, Some(&saved))));
 }

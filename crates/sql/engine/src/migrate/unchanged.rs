@@ -123,25 +123,6 @@ fn has_definition(saved: &Plan, fresh: &Plan, name: &str, entry: &Entry) -> bool
     now.iter().all(|(part, values)| then.get(part) == Some(values))
 }
 
-/// Whether a definition may have been altered between two plans, in a way that their tables do not show.
-pub(super) fn may_be_altered(saved: &Plan, fresh: &Plan, name: &str, entry: &Entry) -> bool {
-    let has_computed_columns = match entry {
-        Entry::Table(table) => table.columns.iter().any(|(_, computed)| computed.is_some()),
-        Entry::View(_) => return true,
-        Entry::MaterializedView(_) => return false,
-    };
-    if has_computed_columns && (computes_behind_scan(saved, name) || computes_behind_scan(fresh, name)) {
-        return true;
-    }
-    let now = computed(fresh, name);
-    let then = computed(saved, name);
-    now.keys().chain(then.keys()).any(|part| match (now.get(part), then.get(part)) {
-        (Some(new), Some(old)) => new != old,
-        // A column that only one plan reads is a difference of the queries.
-        _ => matches!(part, Part::Watermark(_)),
-    })
-}
-
 /// Whether a plan computes a table's columns where they cannot be told from the query: behind a lookup, or behind the
 /// scan of change events.
 fn computes_behind_scan(plan: &Plan, name: &str) -> bool {

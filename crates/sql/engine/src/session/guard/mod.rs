@@ -242,7 +242,8 @@ impl Guard {
         let Some(arguments) = self.host.job_arguments(name) else { return Ok(None) };
         let Ok(launched) = on_large_stack(|| SavedPlan::read(&arguments)) else { return Ok(None) };
         if launched.plan != plan.plan || arguments[job::RUN] != Json::from(plan.run) {
-            return Ok(None);
+            let mismatch = launched.legacy.and_then(|legacy| legacy.mismatch(&launched.plan, &plan.plan));
+            return mismatch.map_or(Ok(None), |error| Err(error.into()));
         }
         let Some(confirmed) = launched.legacy.and_then(|legacy| legacy.confirm(&arguments)) else {
             return Ok(Some(arguments));

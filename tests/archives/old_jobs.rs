@@ -80,3 +80,17 @@ async fn a_changed_statement_finds_its_state_in_a_savepoint() {
     archive.run_from_savepoint("totals", script);
     assert_restored_jobs_continue(&archive, &["totals".to_owned()]).await;
 }
+
+#[tokio::test]
+async fn jobs_that_are_paused_in_a_backup_stay_paused() {
+    let mut archive = Archive::unpack("889cc2e");
+    let manifest = archive.text("backup/_backup");
+    let (_header, json) = manifest.split_once('\n').unwrap();
+    let json = json.replace("\"is_paused\":false", "\"is_paused\":true");
+    let checksum = xxhash_rust::xxh3::xxh3_64(json.as_bytes());
+    std::fs::write(archive.path("backup/_backup"), format!("keystead-backup 1 {checksum:016x}\n{json}")).unwrap();
+    archive.start_empty(3).await;
+    archive.run(&["restore", "backup"]);
+    let states = archive.run(&["sql", "--format", "csv", "-e", "SELECT DISTINCT state FROM system.pipelines"]);
+    assert_eq!(states, "\"state\"\n\"paused\"\n");
+}

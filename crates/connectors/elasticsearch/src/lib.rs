@@ -13,12 +13,13 @@ mod condition;
 pub mod sql;
 mod typed;
 mod writer;
+
+pub use cluster::Elasticsearch;
+pub use typed::ToElasticsearch;
+pub use writer::{DocumentChange, IndexWriter, check_id, check_index};
+
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "the servers are real")]
 mod tests {
     mod opensearch;
 }
-
-pub use cluster::Elasticsearch;
-pub use typed::ToElasticsearch;
-pub use writer::{DocumentChange, IndexWriter, check_id, check_index};

@@ -17,13 +17,14 @@ pub mod sql;
 mod stream;
 mod typed;
 mod writer;
-#[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "the servers are real")]
-mod tests {
-    mod kinesis;
-}
 
 pub use reader::{KinesisMessage, KinesisReader, KinesisShards, KinesisStart};
 pub use stream::Kinesis;
 pub use typed::{FromKinesis, ToKinesis};
 pub use writer::{KinesisRecord, KinesisWriter};
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "the servers are real")]
+mod tests {
+    mod kinesis;
+}

@@ -4,7 +4,7 @@ use super::jobs::{Legacy, with_verdict};
 use crate::session::job::SavedPlan;
 use crate::session::planning::plan_materialized_view;
 use crate::session::views::view_of_job;
-use crate::session::{Caller, Engine, Error, Objects, Resource, Result, Role, Session};
+use crate::session::{Caller, Engine, Error, Resource, Result, Role, Session};
 use futures::future::BoxFuture;
 use keystead_connectors::sql::Table;
 use keystead_connectors::sql::options::IDLE_TIMEOUT;

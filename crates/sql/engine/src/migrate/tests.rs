@@ -127,12 +127,12 @@ fn a_changed_computed_column_of_a_lookup_table_is_a_change() {
 
 #[test]
 fn a_view_is_confirmed_only_by_a_definition_that_computes_the_same() {
-    let query = "SELECT SUM(twice) OVER (PARTITION BY k ORDER BY ts) AS x FROM large WHERE v < 9";
+    let query = "SELECT SUM(twice) OVER (PARTITION BY k ORDER BY ts) AS x FROM large WHERE k IN (1, 2)";
     let now = format!("{TABLES} CREATE MATERIALIZED VIEW m AS {query}");
     for (from, to, expected) in [
-        ("v < 9", "9 > v", true),
+        ("k IN (1, 2)", "(k = 1 OR k = 2)", true),
         ("CREATE MATERIALIZED", "SET 'table.exec.source.idle-timeout' = '1 min'; CREATE MATERIALIZED", true),
-        ("v < 9", "v < 8", false),
+        ("(1, 2)", "(1, 3)", false),
         ("v > 5", "v > 6", false),
         ("v * 2", "v * 3", false),
         ("ts AS ts", "ts AS ts - INTERVAL '1' SECOND", false),

@@ -22,7 +22,7 @@ USERS = {
 def is_allowed(attempt: Callable[[], object]) -> bool:
     try:
         attempt()
-    except (redis.exceptions.NoPermissionError, psycopg.errors.InsufficientPrivilege):
+    except redis.exceptions.NoPermissionError, psycopg.errors.InsufficientPrivilege:
         return False
     except CommandError as error:
         # The command first looks for the map among those that the user may read.

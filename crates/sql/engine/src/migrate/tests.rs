@@ -4,7 +4,7 @@ use super::jobs::{Legacy, awaits_review, with_verdict};
 use super::review::{agree, settings_of};
 use crate::session::fingerprint::Job;
 use crate::session::job::{self, SavedPlan};
-use crate::session::tests::{Script, plan};
+use crate::session::tests::{Script, plan, plan_with};
 use crate::tables::CONNECTORS;
 use keystead_sql_planner as planner;
 use keystead_sql_streaming::plan::Plan;
@@ -140,7 +140,7 @@ fn a_view_is_confirmed_only_by_a_definition_that_computes_the_same() {
         let saved = plan(&now.replace(from, to), None);
         let Script { statement, catalog, .. } = Script::parse(&now);
         let settings = settings_of(&saved, &catalog).unwrap();
-        let fresh = planner::plan(&statement, &catalog, &settings, &Functions::default(), &[], CONNECTORS).unwrap();
+        let fresh = plan_with(&Script { statement, catalog, settings });
         assert_eq!(agree(&saved, &fresh), expected, "{to}");
     }
 }

@@ -4,6 +4,7 @@ mod changes;
 mod optimizer;
 mod random;
 
+use super::job::text_of;
 use super::views::write_to_map;
 use crate::dataflow;
 use crate::tables::CONNECTORS;
@@ -46,14 +47,20 @@ impl Script {
 
 /// Plans the insert or the materialized view that ends a script.
 pub(crate) fn plan(script: &str, saved: Option<&Plan>) -> Plan {
-    let Script { statement: last, catalog, mut settings } = Script::parse(script);
+    let mut script = Script::parse(script);
+    if let Some(saved) = saved {
+        script.settings.follow(saved);
+    }
+    plan_with(&script)
+}
+
+pub(crate) fn plan_with(Script { statement: last, catalog, settings }: &Script) -> Plan {
     let functions = Functions::default();
-    saved.into_iter().for_each(|saved| settings.follow(saved));
-    let planned = planner::plan(&last, &catalog, &settings, &functions, &[], CONNECTORS);
-    let mut plan = planned.unwrap_or_else(|error| panic!("{}: {error}", script.lines().last().unwrap()));
-    if let Statement::Create(create) = &last {
+    let planned = planner::plan(last, catalog, settings, &functions, &[], CONNECTORS);
+    let mut plan = planned.unwrap_or_else(|error| panic!("{:?}: {error}", text_of(last)));
+    if let Statement::Create(create) = last {
         assert_eq!(create.kind(), ObjectKind::MaterializedView);
-        let view = planner::define(create, &catalog, &functions, CONNECTORS).unwrap();
+        let view = planner::define(create, catalog, &functions, CONNECTORS).unwrap();
         write_to_map(&mut plan, &create.name.text, &view).unwrap();
     }
     plan

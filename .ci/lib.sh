@@ -134,10 +134,9 @@ cargo_test() {
   RUST_TEST_THREADS=$threads note_skips cargo test --config "$limit" --no-fail-fast "$@" | time_executables
 }
 
-# For clean builds, which are faster without incremental state and debug information. Panics still name
-# their file and line; backtraces name only functions.
+# For clean builds, which are faster without incremental state.
 use_clean_build_settings() {
-  export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_RELEASE_DEBUG=false
+  export CARGO_INCREMENTAL=0
 }
 
 install_rust_components() {

@@ -40,6 +40,7 @@ async fn a_directory_after_a_crash_opens_whole_and_its_jobs_continue() {
 }
 
 #[tokio::test]
+#[ignore = "slow: run by .ci/nightly"]
 async fn a_directory_after_a_write_back_opens_whole_and_its_jobs_continue() {
     let mut archive = Archive::unpack(ARCHIVE);
     archive.start("stopped").await;
@@ -92,6 +93,7 @@ async fn unchanged_statements_continue_from_savepoints() {
 }
 
 #[tokio::test]
+#[ignore = "slow: run by .ci/nightly"]
 async fn changed_statements_find_their_state_in_savepoints() {
     let archive = start_with_tables(3).await;
     let jobs = archive.scripts_in("changed");

@@ -50,6 +50,7 @@ async fn a_directory_after_a_crash_opens_whole_and_its_views_continue() {
 }
 
 #[tokio::test]
+#[ignore = "slow: run by .ci/nightly"]
 async fn a_directory_after_a_write_back_opens_whole_and_its_views_continue() {
     opens_whole("stopped").await;
 }

@@ -14,10 +14,20 @@ fn simulate(finding: &Finding, arguments: &[&str]) -> Option<String> {
     (!output.status.success()).then(|| format!("{} ({}):\n{printed}", finding.name, finding.finding))
 }
 
+fn assert_all_are_withstood(seeds: &str) {
+    let failed: Vec<String> = findings().iter().filter_map(|finding| simulate(finding, &["--seeds", seeds])).collect();
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
 #[test]
 fn every_counterexample_is_withstood() {
-    let failed: Vec<String> = findings().iter().filter_map(|finding| simulate(finding, &["--seeds", "0..4"])).collect();
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert_all_are_withstood("0..1");
+}
+
+#[test]
+#[ignore = "slow: run by .ci/nightly"]
+fn every_counterexample_is_withstood_with_more_seeds() {
+    assert_all_are_withstood("1..4");
 }
 
 #[test]

@@ -114,7 +114,9 @@ class FullUpgrade(Upgrade):
         for saved in self.saved:
             saved.restore_backup()
             saved.restore_savepoint(planned_again=True)
-            if not saved.needs_statement:
+            if saved.needs_statement:
+                saved.check_saved_plan_is_refused()
+            else:
                 saved.restore_savepoint(planned_again=False)
 
 

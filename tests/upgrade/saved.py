@@ -7,7 +7,7 @@ from pathlib import Path
 
 from entries import Entries
 from load import Load
-from peers import Grid, say
+from peers import CommandError, Grid, say
 from sql_load import SOURCES, SqlLoad, compare, job_results, sinks, statement
 
 
@@ -64,3 +64,14 @@ class Saved:
             compare(restored, restored.new, job_results(self.sql.orders, "report"), self.published)
         plan = "today's" if planned_again else "its saved"
         say(f"the job continues from the savepoint taken {self.when}, with {plan} plan")
+
+    def check_saved_plan_is_refused(self) -> None:
+        with self.new_grid(partitions=2) as restored:
+            restored.sql(restored.new, SOURCES + sinks("report"))
+            try:
+                restored.run(restored.new, "pipeline", "run", "--from-savepoint", self.savepoint, "--detach")
+            except CommandError as refusal:
+                assert "a plan of 0.1.1" in str(refusal), refusal
+            else:
+                raise AssertionError("a plan of 0.1.1 runs without its statement")
+        say(f"the plan in the savepoint taken {self.when} is refused without its statement")

@@ -150,7 +150,10 @@ def step_by_step(grid: Grid, backend: str) -> None:
     with grid:
         grid.seeds = grid.address(0)
         for peer in grid.peers:
-            grid.start(grid.old, [peer])
+            grid.spawn(grid.old, peer, "--partitions", "8")
+            grid.await_log(peer, f"n{peer} is ready")
+        # In 0.1.0, `members --wait` passes only when each partition has all its replicas.
+        grid.await_ready(grid.peers)
         entries = Entries(grid)
         # The founder's only seed is itself, so it knows the others only from its metadata.
         refusals.check_member(grid, 0)

@@ -2,6 +2,7 @@
 
 mod allowlist;
 mod commands;
+mod file_modes;
 mod grpc;
 mod listeners;
 mod postgres;

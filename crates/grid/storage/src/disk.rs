@@ -7,10 +7,15 @@ use super::appending::{Appending, DirectFile, Plain};
 use super::reclaim::{self, Held};
 use keystead_base::failpoint;
 use serde::{Deserialize, Serialize};
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
+
+/// The modes of what a peer creates: only its own user has access.
+const DIRECTORY_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
 
 /// Whether the error means a full disk, an exceeded quota or an exceeded file size limit.
 pub fn is_full(error: &io::Error) -> bool {
@@ -99,6 +104,15 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// Any I/O error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
+
+    /// Closes a file or directory to all but its owner, if every user of the host has access to it. Access for only its
+    /// group stays, because an operator has granted that.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn make_private(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
 
     /// The names in a directory, sorted.
     ///
@@ -246,8 +260,16 @@ impl Disk for StdDisk {
         if let Some(parent) = parent {
             self.create_dir_all(parent)?;
         }
-        std::fs::create_dir_all(dir)?;
+        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(dir)?;
         parent.map_or(Ok(()), |parent| self.sync_dir(parent))
+    }
+
+    fn make_private(&self, path: &Path) -> io::Result<()> {
+        let mode = std::fs::metadata(path)?.permissions().mode();
+        if mode & 0o007 == 0 {
+            return Ok(());
+        }
+        std::fs::set_permissions(path, Permissions::from_mode(mode & !0o077))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -261,7 +283,7 @@ impl Disk for StdDisk {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
-        options.read(true);
+        options.read(true).mode(FILE_MODE);
         match mode {
             OpenMode::Read => &mut options,
             OpenMode::ReadWrite => options.write(true),

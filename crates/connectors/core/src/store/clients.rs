@@ -32,7 +32,7 @@ struct Settings {
 pub(super) fn connect(address: &Address, variables: &Variables) -> Result<Arc<dyn Backend>> {
     let mut settings = Settings::of(address)?;
     let client = match address.scheme.as_str() {
-        "file" if address.options.is_empty() => return Ok(Arc::new(Local)),
+        "file" if address.options.is_empty() => return Ok(Arc::new(Local::SHARED)),
         "file" => return Err(invalid("a file URL has no options", "write ? in a path as %3F")),
         "s3" | "s3a" => s3(address, &mut settings, variables)?,
         "gs" => gcs(address, &mut settings, variables)?,

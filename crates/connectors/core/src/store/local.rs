@@ -4,16 +4,27 @@ use super::{Backend, Object};
 use crate::Allowlist;
 use bytes::Bytes;
 use keystead_stream::{Error, ErrorKind, Result};
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 /// Ends the names of files that are being written. Listings leave them out.
 const TEMPORARY_SUFFIX: &str = ".keystead.tmp";
 
-pub(super) struct Local;
+pub(super) struct Local {
+    /// The mode of new files, before the umask.
+    mode: u32,
+}
+
+impl Local {
+    /// For output that other programs read.
+    pub(super) const SHARED: Local = Local { mode: 0o666 };
+    /// For copies of the grid's own data.
+    pub(super) const PRIVATE: Local = Local { mode: 0o600 };
+}
 
 pub(super) fn file(path: &str) -> PathBuf {
     Path::new("/").join(path)
@@ -43,13 +54,14 @@ fn optional<T>(result: io::Result<T>) -> Result<Option<T>> {
 }
 
 /// Returns whether it wrote the file.
-fn write(target: &Path, content: &[u8], may_replace: bool) -> io::Result<bool> {
+fn write(target: &Path, content: &[u8], mode: u32, may_replace: bool) -> io::Result<bool> {
     let directory = target.parent().unwrap_or(target);
     let missing = directory.ancestors().take_while(|ancestor| !ancestor.is_dir()).count();
     fs::create_dir_all(directory)?;
     let mut builder = tempfile::Builder::new();
     let builder = builder.prefix(".").suffix(TEMPORARY_SUFFIX).rand_bytes(12);
-    let mut temporary = builder.make_in(directory, |path| File::create_new(path))?;
+    let mut temporary =
+        builder.make_in(directory, |path| OpenOptions::new().write(true).create_new(true).mode(mode).open(path))?;
     temporary.write_all(content)?;
     temporary.as_file().sync_all()?;
     let is_written = match if may_replace { temporary.persist(target) } else { temporary.persist_noclobber(target) } {
@@ -69,11 +81,11 @@ fn write(target: &Path, content: &[u8], may_replace: bool) -> io::Result<bool> {
     Ok(is_written)
 }
 
-fn store(path: &str, content: &[u8], may_replace: bool) -> Result<bool> {
+fn store(path: &str, content: &[u8], mode: u32, may_replace: bool) -> Result<bool> {
     let target = allowed(path)?;
     // A concurrent delete may remove the directory while it is still empty.
-    let written = write(&target, content, may_replace).or_else(|error| match error.kind() {
-        io::ErrorKind::NotFound => write(&target, content, may_replace),
+    let written = write(&target, content, mode, may_replace).or_else(|error| match error.kind() {
+        io::ErrorKind::NotFound => write(&target, content, mode, may_replace),
         _ => Err(error),
     });
     written.map_err(|error| explain(&error))
@@ -100,11 +112,11 @@ fn entries(folder: &str) -> Result<Vec<(String, fs::Metadata)>> {
 
 impl Backend for Local {
     fn put(&self, path: &str, content: Bytes) -> Result<()> {
-        store(path, &content, true).map(drop)
+        store(path, &content, self.mode, true).map(drop)
     }
 
     fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
-        store(path, &content, false)
+        store(path, &content, self.mode, false)
     }
 
     fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {

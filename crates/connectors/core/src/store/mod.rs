@@ -80,13 +80,17 @@ pub trait Stores: Send + Sync + 'static {
     fn open(&self, url: &str) -> Result<Store>;
 }
 
-/// The real stores.
+/// The real stores, for savepoints and backups. Only the peer's user can read the local files that they write.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemStores;
 
 impl Stores for SystemStores {
     fn open(&self, url: &str) -> Result<Store> {
-        Store::open(url)
+        let mut store = Store::open(url)?;
+        if store.address.scheme == "file" {
+            store.backend = Arc::new(local::Local::PRIVATE);
+        }
+        Ok(store)
     }
 }
 

@@ -4,6 +4,7 @@ use super::settings::NodeSettings;
 use crate::cluster::directory::Directory;
 use crate::cluster::identity::{Identity, IdentityFile};
 use crate::cluster::ports::{OpenBackend, Ports};
+use crate::control::users::COPY_FILE;
 use crate::replicas::rollback;
 use keystead_base::clock::{ThreadKind, run_on};
 use keystead_base::error::{Code, Error, Result};
@@ -82,12 +83,32 @@ pub(crate) async fn open_stores(ports: &Ports, settings: &NodeSettings) -> Resul
     let (backend, log) = futures::future::join(backend, log).await;
     let (backend, (log, recovery)) = (backend?, log?);
     backend_is_recorded(&identity, backend.name(), &settings.data)?;
+    make_contents_private(ports, &settings.data).await?;
     (identity.log_created, identity.backend) = (true, Some(backend.name().to_owned()));
     rollback::check_start(&mut identity, log.opened_at(), settings, ports).await?;
     identity.history.address = Some(settings.advertise.clone().unwrap_or_else(|| settings.listen.clone()));
     let (file, copy) = (identity_file.clone(), identity.clone());
     run_on(&ports.threads, ThreadKind::Backend, move || file.save(&copy)).await??;
     Ok(Stores { identity_file, identity, spool, backend, trees, log, recovery })
+}
+
+/// Closes the stored data to other users of the host: backends and copies do not create it private. The directory itself
+/// may be shared with other programs, so it stays as it is.
+async fn make_contents_private(ports: &Ports, data: &Path) -> Result<()> {
+    let (disk, dir) = (ports.disk.clone(), data.to_owned());
+    let holds_data =
+        |name: &str| ["incoming", "log", "state", "trees", COPY_FILE].contains(&name) || name.starts_with("state.");
+    let close = move || {
+        for name in disk.list(&dir)?.iter().filter(|name| holds_data(name)) {
+            disk.make_private(&dir.join(name))?;
+        }
+        Ok(())
+    };
+    run_on(&ports.threads, ThreadKind::Backend, close).await?.map_err(|error: io::Error| {
+        Error::new(Code::DataDirUnwritable, format!("the data cannot be closed to other users of the host: {error}"))
+            .at(data.display().to_string())
+            .remedy("make the peer's user the owner of the directory's contents, or run `chmod -R o=` on it")
+    })
 }
 
 /// Opens a store. If the disk is full, frees a part of the reserve and tries once more.

@@ -290,11 +290,6 @@ impl Spec {
         self.handler.is_some()
     }
 
-    /// Whether it can hand work to another client, who then expects the sender's earlier commands to have run.
-    pub(crate) fn hands_over(&self) -> bool {
-        matches!(self.name, "lpush" | "rpush" | "lpushx" | "rpushx" | "lmove" | "rpoplpush" | "xadd")
-    }
-
     /// Whether it may use keys that it does not name.
     pub(crate) fn uses_any_key(&self, args: &[Bytes]) -> bool {
         self.is_script() || self.name.starts_with("sort") && args[2..].iter().any(|arg| arg.contains(&b'*'))

@@ -1,5 +1,5 @@
-//! A connection's state machine. Consecutive commands with keys are gathered and run together, so that a pipeline costs
-//! one round trip to each partition. Any other command waits for those before it.
+//! A connection's state machine. Consecutive commands with keys are gathered and run together, as far as that keeps
+//! their order. Any other command waits for those before it.
 
 mod access;
 mod blocking;
@@ -186,7 +186,7 @@ impl<H: Host> Session<H> {
         if spec.is_data() && !spec.blocks() {
             self.track(spec, &args);
             return match self.route(spec, &args) {
-                Ok(Some(slot)) if !self.could_overtake(spec, &args, slot) => {
+                Ok(Some(slot)) if !self.could_overtake(slot) => {
                     self.gather(spec, Some(slot), args);
                     Ok(())
                 }

@@ -19,7 +19,7 @@ pub(super) struct Round {
     /// They run in order, whatever their slots. Otherwise only those of one slot do.
     pub is_ordered: bool,
     has_several_slots: bool,
-    /// One of them may use any key, so no later command may overtake it.
+    /// One of them may use any key, so a later command for another slot joins it in an ordered round.
     has_script: bool,
 }
 
@@ -37,14 +37,12 @@ impl<H: Host> Session<H> {
         !self.follows_redirects
     }
 
-    /// Whether the command must follow a gathered one, but could take effect before it.
-    pub(super) fn could_overtake(&self, spec: &Spec, args: &[Bytes], slot: u16) -> bool {
+    /// Whether a command of this slot could take effect before a gathered one. A cluster client spreads its slots over
+    /// connections, so it expects no order between them.
+    pub(super) fn could_overtake(&self, slot: u16) -> bool {
         let is_elsewhere =
             self.round.has_several_slots || self.units.last().is_some_and(|last| last.slot != Some(slot));
-        is_elsewhere
-            && !self.round.is_ordered
-            && !self.follows_redirects
-            && (self.round.has_script || spec.hands_over() || spec.uses_any_key(args))
+        is_elsewhere && !self.round.is_ordered && !self.follows_redirects
     }
 
     pub(super) fn gather(&mut self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) {

@@ -57,18 +57,17 @@ fn round_sizes(lines: &str) -> Vec<usize> {
 }
 
 #[test]
-fn a_push_runs_after_the_commands_before_it() {
-    for push in ["rpush q 1", "lpush q 1", "xadd q * f v", "rpoplpush q q"] {
-        assert_eq!(round_sizes(&format!("set a 1\nset b 1\n{push}\nset c 1")), [2, 2], "{push}");
+fn a_command_runs_after_those_before_it() {
+    for command in ["rpush q 1", "xadd q * f v", "rpoplpush q q", "zadd q 1 a", "sadd q a", "set q 1", "get q"] {
+        assert_eq!(round_sizes(&format!("set a 1\nset b 1\n{command}\nset c 1")), [1, 1, 1, 1], "{command}");
     }
     // A script may use any key, so its whole round runs in order.
-    assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [4]);
+    assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [1, 3]);
     assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [1, 1, 1, 1]);
 }
 
 #[test]
-fn plain_writes_one_slot_and_cluster_clients_do_not_wait() {
-    assert_eq!(round_sizes("set a 1\nhset b f v\nincr c"), [3]);
+fn commands_of_one_slot_and_cluster_clients_do_not_wait() {
     assert_eq!(round_sizes("set {q}a 1\nrpush q 1\nrpush q 2"), [3]);
     assert_eq!(round_sizes("cluster slots\nset b 1\nrpush c 1"), [2]);
 }

@@ -4,7 +4,7 @@
 
 use super::Call;
 use super::{libraries, locate, message};
-use crate::args::{Result, ensure, fail};
+use crate::args::Result;
 use crate::limits::MAX_SCRIPT_MEMORY;
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
@@ -95,8 +95,7 @@ impl Interpreter {
         if let Some((_, key)) = self.compiled.get(&hash).filter(|known| *known.0 == *source) {
             return Ok(self.lua.registry_value(key).map_err(failed)?);
         }
-        let has_shebang = source.get(..5).is_some_and(|start| start.eq_ignore_ascii_case(b"#!lua"));
-        ensure(has_shebang || !source.starts_with(b"#!"), fail("ERR Unexpected engine in script shebang"))?;
+        let has_shebang = source.starts_with(b"#!");
         // The line of a shebang stays, so that errors have the right line numbers.
         let start = if has_shebang { memchr::memchr(b'\n', source).unwrap_or(source.len()) } else { 0 };
         let chunk = self.lua.load(&source[start..]).set_name("@user_script").set_mode(ChunkMode::Text);

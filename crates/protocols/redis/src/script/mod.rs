@@ -8,7 +8,7 @@ mod values;
 
 pub(crate) use interpreter::idle_bytes;
 
-use crate::args::{Fail, Result, fail, int, shown, word};
+use crate::args::{Fail, Result, ensure, fail, int, shown, word};
 use crate::context::Context;
 use crate::limits::MAX_SCRIPT_INSTRUCTIONS;
 use crate::reply::Reply;
@@ -31,11 +31,37 @@ pub(crate) fn digest(source: &[u8]) -> String {
 
 /// Checks that a script compiles.
 pub(crate) fn check(source: &[u8]) -> Result<()> {
+    shebang_allows_writes(source)?;
     let interpreter = if source.len() <= MAX_POOLED_SOURCE_BYTES { Interpreter::take() } else { Interpreter::new() };
     let mut interpreter = interpreter.map_err(|error| format!("ERR {}", message(&error)))?;
     let compiled = interpreter.compile(source).map(drop);
     interpreter.give_back();
     compiled
+}
+
+/// Reads a script's first line, such as `#!lua flags=no-writes`. A misspelt flag must not leave the script free to write.
+fn shebang_allows_writes(source: &[u8]) -> Result<bool> {
+    let Some(line) = source.strip_prefix(b"#!") else { return Ok(true) };
+    let line = &line[..memchr::memchr(b'\n', line).unwrap_or(line.len())];
+    let mut words = line.split(u8::is_ascii_whitespace);
+    let is_lua = words.next().is_some_and(|engine| engine.eq_ignore_ascii_case(b"lua"));
+    ensure(is_lua, fail("ERR Unexpected engine in script shebang"))?;
+    let mut allows_writes = true;
+    for option in words.filter(|option| !option.is_empty()) {
+        let unknown = || format!("ERR Unknown lua shebang option: {}; only flags= is allowed", shown(option));
+        let flags = option.strip_prefix(b"flags=").ok_or_else(unknown)?;
+        for flag in flags.split(|byte| *byte == b',') {
+            match flag {
+                b"no-writes" => allows_writes = false,
+                b"" | b"allow-oom" | b"allow-stale" | b"no-cluster" | b"allow-cross-slot-keys" => {}
+                _ => {
+                    const KNOWN: &str = "no-writes, allow-oom, allow-stale, no-cluster or allow-cross-slot-keys";
+                    return Err(format!("ERR Unexpected flag in script shebang: {}; use {KNOWN}", shown(flag)).into());
+                }
+            }
+        }
+    }
+    Ok(allows_writes)
 }
 
 fn message(error: &mlua::Error) -> String {
@@ -73,8 +99,10 @@ pub(crate) fn eval(cx: &Context, args: &[Bytes]) -> Result<Reply> {
         Some(end) => Call { source: &args[1][end + 1..], function: Some(&args[1][..end]), keys, arguments },
         None => Call { source: &args[1], function: None, keys, arguments },
     };
+    // A function's flags are not in its library's shebang: the connection has turned them into the command's name.
+    let allows_writes = call.function.is_some() || shebang_allows_writes(call.source)?;
     let interrupt = cx.environment.interrupt.clone().ok_or(Fail::Aborted)?;
-    let (may_write, mut mark) = (!word(&args[0]).ends_with("_ro"), cx.mark());
+    let (may_write, mut mark) = (allows_writes && !word(&args[0]).ends_with("_ro"), cx.mark());
     let mut run = Run::new(cx, may_write, interrupt.clone(), args[1].len() <= MAX_POOLED_SOURCE_BYTES);
     let mut outcome = run.script(&call);
     // The result must not depend on the garbage of earlier scripts.

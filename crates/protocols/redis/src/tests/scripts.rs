@@ -50,6 +50,24 @@ fn a_script_repeats_its_result_whatever_has_run_before() {
 }
 
 #[test]
+fn a_shebang_that_forbids_writes_or_is_misspelt_keeps_a_script_from_writing() {
+    let mut client = Client::new();
+    for (shebang, error) in [
+        ("#!lua flags=no-writes", "read-only scripts"),
+        ("#!lua flags=allow-stale,no-writes", "read-only scripts"),
+        ("#!lua flags=no-write", "Unexpected flag"),
+        ("#!lua flag=no-writes", "Unknown lua shebang option"),
+        ("#!luaflags=no-writes", "Unexpected engine"),
+    ] {
+        let reply = eval(&mut client, &format!("{shebang}\nreturn redis.call('incr', 'k')"));
+        assert!(matches!(&reply, Reply::Error(text) if text.contains(error)), "{shebang}: {reply:?}");
+    }
+    assert!(client.text("script load \"#!lua flags=no-write\\nreturn 1\"").starts_with("-ERR Unexpected flag"));
+    assert_eq!(eval(&mut client, "#!lua flags=no-writes\nreturn redis.call('exists', 'k')"), Reply::Int(0));
+    assert_eq!(eval(&mut client, "#!lua flags=allow-oom\nreturn redis.call('incr', 'k')"), Reply::Int(1));
+}
+
+#[test]
 fn each_script_has_all_of_its_memory() {
     let mut client = Client::new();
     let large = "redis.call('incr', 'k') local t = {} for i = 1, 60 do t[i] = ('x'):rep(1e6 - i) end return #t";

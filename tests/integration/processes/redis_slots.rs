@@ -87,10 +87,10 @@ async fn commands_transactions_and_scripts_span_slots() {
         assert_eq!(ask(&mut redis, &format!("xlen {stream}")), Reply::Int(1));
     }
 
-    // What is too large for one transaction is still served, slot by slot.
+    // What is too large for one transaction is refused, since its parts would not be atomic.
     let large = "x".repeat(7 << 20);
     ["a", "b"].into_iter().for_each(|key| drop(redis.call(&["set", key, &large]).unwrap()));
-    assert!(ask(&mut redis, "mget a b") == Reply::bulks([large.clone(), large]));
+    assert!(matches!(ask(&mut redis, "mget a b"), Reply::Error(text) if text.contains("exceed")));
     ask(&mut other, "cluster slots");
     assert!(matches!(ask(&mut other, "rename c d"), Reply::Error(text) if text.starts_with("CROSSSLOT")));
 

@@ -45,8 +45,6 @@ enum Planned {
     Unit,
     /// From the next unit, which is kept in case it has to run in another slot.
     Script(Unit),
-    /// From a unit for each slot. Each list has the positions of that slot's keys in the command.
-    Split(&'static str, Vec<Vec<usize>>),
 }
 
 /// The state of one connection.
@@ -238,9 +236,6 @@ impl<H: Host> Session<H> {
         for each in planned.drain(..) {
             let (script, answer) = match each {
                 Planned::Ready(reply) => (None, Answer::of(&reply, self.resp3)),
-                Planned::Split(name, positions) => {
-                    (None, Answer::of(&slots::merge(name, &positions, &mut answers), self.resp3))
-                }
                 Planned::Unit => (None, answers.next().unwrap_or_default()),
                 Planned::Script(unit) => (Some(unit), answers.next().unwrap_or_default()),
             };

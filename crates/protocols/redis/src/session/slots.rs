@@ -1,12 +1,11 @@
 //! Commands and pipelines that use several slots.
 //!
 //! A plain client sees one server: such a command is one unit, and its round runs in order. A cluster client
-//! gets `CROSSSLOT` unless the command can be split by slot.
+//! gets `CROSSSLOT`.
 
 use super::{Host, Planned, Session, decoded};
-use crate::args::{CROSS_SLOT, Fail, Result, ensure, fail, wrong_arity};
-use crate::limits::MAX_GATHERED_BYTES;
-use crate::reply::{OK, Reply};
+use crate::args::{CROSS_SLOT, Result, ensure};
+use crate::reply::Reply;
 use crate::slot_of;
 use crate::table::Spec;
 use crate::unit::{Answer, Unit, Work};
@@ -53,10 +52,6 @@ impl<H: Host> Session<H> {
         } else {
             Planned::Unit
         });
-        self.add_unit(unit);
-    }
-
-    fn add_unit(&mut self, unit: Unit) {
         self.round.has_several_slots |= self.units.last().is_some_and(|last| last.slot != unit.slot);
         self.units.push(unit);
     }
@@ -68,10 +63,8 @@ impl<H: Host> Session<H> {
         slot: Result<Option<u16>>,
         args: Vec<Bytes>,
     ) -> Result<()> {
-        let splits = matches!(spec.name, "mget" | "mset" | "del" | "unlink" | "exists" | "touch");
         match slot {
             Err(error) if error != CROSS_SLOT => return Err(error),
-            Err(_) if splits => return self.run_whole_or_split(spec, args).await,
             Err(error) => {
                 ensure(self.may_span(), error)?;
                 let slot = spec.first_slot(&args)?;
@@ -96,38 +89,6 @@ impl<H: Host> Session<H> {
         Ok(())
     }
 
-    /// A command that is too large for one transaction is atomic only within each slot.
-    async fn run_whole_or_split(&mut self, spec: &'static Spec, args: Vec<Bytes>) -> Result<()> {
-        let slot = spec.first_slot(&args)?;
-        if self.may_span() {
-            self.run_gathered().await;
-            let answer = self.execute_spanning(self.unit(spec, slot, args.clone())).await;
-            if !answer.reply.starts_with(b"-ERR") || memchr::memmem::find(&answer.reply, b"exceed").is_none() {
-                self.planned.push(Planned::Ready(Reply::Encoded(answer.reply)));
-                return Ok(());
-            }
-        }
-        self.split(spec, &args)
-    }
-
-    fn split(&mut self, spec: &'static Spec, args: &[Bytes]) -> Result<()> {
-        let width = if spec.name == "mset" { 2 } else { 1 };
-        ensure((args.len() - 1).is_multiple_of(width), wrong_arity(spec.name))?;
-        let mut parts: BTreeMap<u16, (Vec<Bytes>, Vec<usize>)> = BTreeMap::new();
-        for (position, chunk) in args[1..].chunks(width).enumerate() {
-            let part = parts.entry(slot_of(&chunk[0])).or_insert_with(|| (vec![args[0].clone()], Vec::new()));
-            part.0.extend_from_slice(chunk);
-            part.1.push(position);
-        }
-        let mut positions = Vec::new();
-        for (slot, (args, of_slot)) in parts {
-            self.add_unit(self.unit(spec, Some(slot), args));
-            positions.push(of_slot);
-        }
-        self.planned.push(Planned::Split(spec.name, positions));
-        Ok(())
-    }
-
     pub(super) async fn execute_spanning(&mut self, unit: Unit) -> Answer {
         let answers = self.host.execute_in_order(vec![unit]).await;
         self.only_answer(answers).await
@@ -147,27 +108,4 @@ impl<H: Host> Session<H> {
         }
         Ok(found)
     }
-}
-
-/// Combines the replies of a command that was split by slot. An error of any part is the reply.
-pub(super) fn merge(name: &str, positions: &[Vec<usize>], answers: &mut impl Iterator<Item = Answer>) -> Reply {
-    let parts: Vec<Answer> = answers.take(positions.len()).collect();
-    let combine = || -> Result<Reply> {
-        let bytes: usize = parts.iter().map(|part| part.reply.len()).sum();
-        ensure(bytes <= MAX_GATHERED_BYTES, fail("ERR the reply exceeds the limit of 64 MiB"))?;
-        let (mut sum, mut values) = (0, vec![Reply::Nil; positions.iter().map(Vec::len).sum()]);
-        for (part, positions) in parts.iter().zip(positions) {
-            match decoded(&part.reply)? {
-                Reply::Int(count) => sum += count,
-                Reply::Array(found) => positions.iter().zip(found).for_each(|(at, value)| values[*at] = value),
-                _ => {}
-            }
-        }
-        Ok(match name {
-            "mget" => Reply::Array(values),
-            "mset" => OK,
-            _ => Reply::Int(sum),
-        })
-    };
-    combine().unwrap_or_else(|error: Fail| Reply::Error(error.into_text()))
 }

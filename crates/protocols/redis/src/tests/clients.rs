@@ -63,7 +63,7 @@ fn a_command_runs_after_those_before_it() {
     }
     // A script may use any key, so its whole round runs in order.
     assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [1, 3]);
-    assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [1, 1, 1, 1]);
+    assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [4]);
 }
 
 #[test]

@@ -14,11 +14,23 @@ fn a_plain_client_uses_keys_of_any_slots() {
 }
 
 #[test]
-fn for_a_cluster_client_some_commands_are_split_by_slot_and_the_others_refused() {
+fn a_command_that_is_too_large_to_be_atomic_has_no_effect() {
+    let (mut client, large) = (Client::new(), Bytes::from(vec![b'x'; 7 << 20]));
+    for name in ["mset", "msetnx"] {
+        let reply = client.call(vec![name.into(), "a".into(), large.clone(), "b".into(), large.clone()]);
+        assert!(matches!(&reply, Reply::Error(text) if text.contains("nothing was written")), "{name}: {reply:?}");
+        assert_eq!(client.text("exists a b"), ":0");
+    }
+}
+
+#[test]
+fn a_cluster_client_is_refused_keys_of_several_slots() {
     let mut client = Client::within_slots();
     client.text("cluster slots");
-    assert_eq!(client.text("mset b 1 c 2 {b}d 3\nmget c x {b}d b"), "+OK *4 $1 2 $-1 $1 3 $1 1");
-    assert!(client.text("rename b c").starts_with("-CROSSSLOT"));
+    for command in ["mset b 1 c 2", "mget b c", "del b c", "exists b c", "rename b c"] {
+        assert!(client.text(command).starts_with("-CROSSSLOT"), "{command}");
+    }
+    assert_eq!(client.text("mset b 1 {b}d 3\nmget {b}d b"), "+OK *2 $1 3 $1 1");
     assert!(client.text("multi\nincr b\nincr c\nexec").contains("-CROSSSLOT"));
 }
 

@@ -43,6 +43,9 @@ pub struct TableEntry {
     pub columns: Vec<(Column, Option<String>)>,
     /// The column with the event time, and the watermark's expression.
     pub watermark: Option<(String, String)>,
+    /// The name that `CONSTRAINT` gave its primary key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_name: Option<String>,
 }
 
 /// The definition of a view.
@@ -124,6 +127,7 @@ impl TableEntry {
             columns: table.columns.iter().map(|column| (column.without_details(), None)).collect(),
             table,
             watermark: None,
+            key_name: None,
         }
     }
 

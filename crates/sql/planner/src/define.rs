@@ -93,7 +93,7 @@ fn table(name: &Name, mut syntax: TableSyntax, environment: &Environment) -> Res
         }
         watermark = Some((time.text.clone(), query.text.clone()));
     }
-    Ok(TableEntry { table, columns, watermark })
+    Ok(TableEntry { table, columns, watermark, key_name: syntax.key_name.map(|name| name.text) })
 }
 
 fn connector_table(name: &Name, syntax: &TableSyntax, connectors: Connectors) -> Result<Table> {
@@ -206,6 +206,7 @@ pub(crate) fn inherit(own: &TableSyntax, catalog: &Catalog) -> Result<TableSynta
     if !base.table.primary_key.is_empty() && takes(Feature::Constraints, !own.primary_key.is_empty(), "a primary key")?
     {
         merged.primary_key = base.primary_key().into_iter().map(named).collect();
+        merged.key_name = base.key_name.as_deref().map(|name| Box::new(named(name)));
     }
     if base.table.distribution.is_some() && takes(Feature::Distribution, own.distribution.is_some(), "a distribution")?
     {

@@ -49,7 +49,6 @@ pub mod writes;
 pub(crate) use define::inherit;
 pub use errors::explain_error;
 pub(crate) use errors::{carry, without_debug_output};
-pub use named_windows::window_warnings;
 pub use passes::analyze_and_optimize;
 pub use settings::{ON_ERROR, Settings};
 pub(crate) use workers::process::IMPLICIT;

@@ -4,10 +4,8 @@ use super::normalize::flow;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, NamedWindowDefinition, NamedWindowExpr, Select, VisitorMut, WindowSpec, WindowType, visit_expressions,
 };
-use keystead_sql_batch::visit::visit;
-use keystead_sql_syntax::{Name, Query, invalid, on_large_stack};
+use keystead_sql_syntax::{Name, invalid, unknown};
 use keystead_stream::{Error, Result};
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 /// A clause that is copied counts against this, so that copies cannot multiply a statement's size.
@@ -18,19 +16,6 @@ pub(super) struct NamedWindows {
     /// Those of each enclosing query.
     scopes: Vec<Vec<(String, WindowSpec)>>,
     copied: usize,
-    /// The names that were ignored.
-    undefined: BTreeSet<String>,
-}
-
-/// A warning for each window name that a query uses and does not define.
-pub fn window_warnings(query: &Query) -> Vec<String> {
-    let mut windows = NamedWindows::default();
-    if query.has_word("OVER") {
-        // Planning reports the same errors.
-        drop(on_large_stack(|| visit(&mut query.tree().clone(), &mut windows)));
-    }
-    let warning = |name| format!("the window `{name}` is not defined, and was ignored; define it in a WINDOW clause");
-    windows.undefined.into_iter().map(warning).collect()
 }
 
 impl VisitorMut for NamedWindows {
@@ -86,8 +71,8 @@ impl NamedWindows {
             let Some(name) = window.window_name.take() else { break };
             let in_any_case = || known.iter().find(|it| it.0.eq_ignore_ascii_case(&name.value));
             let Some((_, base)) = known.iter().find(|it| it.0 == name.value).or_else(in_any_case) else {
-                self.undefined.insert(name.value);
-                break;
+                let names = known.iter().map(|it| it.0.as_str());
+                return Err(unknown("window", &name.value, names).at(Name::from(&name).location()));
             };
             self.copied += base.to_string().len();
             if self.copied > MAX_COPIED_BYTES {

@@ -23,7 +23,8 @@ pub enum Change {
     },
     /// With whether it may be missing.
     DropColumn(Name, bool),
-    DropKey,
+    /// With the name of the constraint, if it is given.
+    DropKey(Option<Name>),
     DropWatermark,
     /// Sets or removes the text behind `DISTRIBUTED`.
     Distribution(Option<String>),
@@ -76,9 +77,9 @@ fn changes(cursor: &mut Cursor<'_>) -> Result<Vec<Change>> {
         "RESET" => return cursor.list(|cursor| cursor.string().map(Change::Reset)),
         "RENAME" => Change::RenameColumn(column(cursor)?, cursor.expect("TO").and_then(|()| cursor.name())?),
         "DROP" if is_list => return cursor.list(|cursor| cursor.name().map(|name| Change::DropColumn(name, false))),
-        "DROP" if cursor.eat("PRIMARY KEY") => Change::DropKey,
+        "DROP" if cursor.eat("PRIMARY KEY") => Change::DropKey(None),
         // The primary key is a table's only constraint.
-        "DROP" if cursor.eat("CONSTRAINT") => cursor.name().map(|_| Change::DropKey)?,
+        "DROP" if cursor.eat("CONSTRAINT") => Change::DropKey(Some(cursor.name()?)),
         "DROP" if cursor.eat("WATERMARK") => Change::DropWatermark,
         "DROP" if cursor.eat("DISTRIBUTION") => Change::Distribution(None),
         "DROP" if cursor.eat("COLUMN IF EXISTS") || cursor.eat("IF EXISTS") => Change::DropColumn(cursor.name()?, true),

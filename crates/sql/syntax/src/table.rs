@@ -22,6 +22,8 @@ type Like = (Name, Vec<(Inherit, Feature)>);
 pub struct TableSyntax {
     pub columns: Vec<(Name, ColumnKind)>,
     pub primary_key: Vec<Name>,
+    /// The name behind the key's `CONSTRAINT`.
+    pub key_name: Option<Box<Name>>,
     pub watermark: Option<Box<(Name, Query)>>,
     pub partition_keys: Vec<Name>,
     pub options: Vec<(Name, String)>,
@@ -252,7 +254,7 @@ fn primary_key(cursor: &mut Cursor<'_>, table: &mut TableSyntax, column: Option<
         return Err(invalid("a table has only one primary key").at(position(cursor.here())));
     }
     if cursor.eat("CONSTRAINT") {
-        cursor.name()?;
+        table.key_name = Some(Box::new(cursor.name()?));
     }
     refuse_constraint(cursor)?;
     cursor.expect("PRIMARY KEY")?;

@@ -119,6 +119,14 @@ ALTER TABLE t ADD d AS n * 2; CREATE VIEW doubled AS SELECT d FROM t;
 CREATE MATERIALIZED VIEW total AS SELECT SUM(d) AS s FROM doubled; ALTER TABLE t DROP COLUMN IF EXISTS e, MODIFY d AS n * 3
 -- => warning: the materialized view total keeps the earlier definition of t
 
+CREATE TABLE keyed (id INT, CONSTRAINT pk PRIMARY KEY (id) NOT ENFORCED) WITH ('connector' = 'blackhole');
+ALTER TABLE keyed ADD n INT; ALTER TABLE keyed DROP CONSTRAINT other
+-- => there is no constraint `other`
+
+ALTER TABLE keyed DROP CONSTRAINT pk; ALTER TABLE keyed ADD PRIMARY KEY (id) NOT ENFORCED;
+ALTER TABLE keyed DROP CONSTRAINT PK_id; DROP TABLE keyed; SELECT 1
+-- => [[1]]
+
 ALTER TABLE renamed RENAME TO again
 -- => warning: the view shown still needs the name renamed
 

@@ -148,12 +148,13 @@ async fn nested_selects_that_are_written_alike_all_count_and_a_hint_is_not_ignor
 }
 
 #[tokio::test]
-async fn a_window_name_that_is_not_defined_gets_one_warning() {
+async fn a_window_name_that_is_not_defined_is_refused() {
     let (_grid, client) = one_peer(|builder| builder).await;
     run(&client, "CREATE TABLE t (k INT PRIMARY KEY, n INT); CREATE TABLE u (k INT PRIMARY KEY, s BIGINT)").await;
     let select = "SELECT k, SUM(n) OVER (w ORDER BY k) AS s FROM t";
     let misspelt = format!("{select} WINDOW v AS (PARTITION BY n)");
-    for (statement, warns) in [
+    run(&client, "CREATE VIEW present AS SELECT k FROM t").await;
+    for (statement, is_refused) in [
         (format!("{select} WINDOW w AS (PARTITION BY n)"), false),
         (format!("{select} WINDOW v AS (PARTITION BY n), W AS (v)"), false),
         (select.to_owned(), true),
@@ -163,11 +164,12 @@ async fn a_window_name_that_is_not_defined_gets_one_warning() {
         (format!("INSERT INTO u {misspelt}"), true),
         (format!("CREATE TABLE copied AS {misspelt}"), true),
         (format!("CREATE VIEW plain AS {misspelt}"), true),
-        (format!("ALTER VIEW plain AS {misspelt}"), true),
+        (format!("ALTER VIEW present AS {misspelt}"), true),
         (format!("CREATE MATERIALIZED VIEW kept AS {misspelt}"), true),
     ] {
-        let result = client.sql(&statement).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
-        let warnings = result.warnings().iter().filter(|warning| warning.contains("window `w` is not defined"));
-        assert_eq!(warnings.count(), usize::from(warns), "{statement}");
+        match client.sql(&statement).await {
+            Ok(_) => assert!(!is_refused, "{statement}"),
+            Err(error) => assert!(is_refused && error.to_string().contains("no window `w`"), "{statement}: {error}"),
+        }
     }
 }

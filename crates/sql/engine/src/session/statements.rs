@@ -47,9 +47,7 @@ impl Session {
     }
 
     pub(crate) async fn execute(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
-        let mut outcome = self.dispatch(statement, parameters).await?;
-        outcome.warnings.extend(statement.queries().into_iter().flat_map(planner::window_warnings));
-        Ok(outcome)
+        self.dispatch(statement, parameters).await
     }
 
     pub(super) async fn dispatch(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {

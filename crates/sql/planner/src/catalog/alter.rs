@@ -25,9 +25,9 @@ pub fn altered(
         catalog,
     )?;
     let defined =
-        changes.iter().try_for_each(|change| apply(&mut table, change.clone(), is_managed, is_map)).and_then(|()| {
-            crate::define(&Create::replacing(name, Definition::Table(table)), catalog, functions, connectors)
-        });
+        changes.iter().try_for_each(|change| apply(name, &mut table, change.clone(), is_managed, is_map)).and_then(
+            |()| crate::define(&Create::replacing(name, Definition::Table(table)), catalog, functions, connectors),
+        );
     // The positions in stored expressions are not those of this statement.
     defined.map_err(|error| error.at(name.location()))
 }
@@ -52,7 +52,22 @@ fn remove(table: &mut TableSyntax, column: &Name) -> Result<usize> {
     Ok(at)
 }
 
-fn apply(table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool) -> Result<()> {
+/// Refuses a name other than the key's. A key without one has the names that Flink and Postgres would give it.
+fn check_key_name(name: &Name, table: &TableSyntax, given: &Name) -> Result<()> {
+    let columns = Vec::from_iter(table.primary_key.iter().map(|column| column.text.as_str()));
+    let own = name.text.rsplit('.').next().unwrap_or_default();
+    let names = match &table.key_name {
+        Some(key) => vec![key.text.clone()],
+        None => vec![format!("PK_{}", columns.join("_")), format!("{own}_pkey")],
+    };
+    if names.contains(&given.text) {
+        return Ok(());
+    }
+    let remedy = format!("the primary key is `{}`; name it, or use DROP PRIMARY KEY", names[0]);
+    Err(refuse(format!("there is no constraint `{}`", given.text), remedy))
+}
+
+fn apply(name: &Name, table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool) -> Result<()> {
     let is_stored = |column: &Name| {
         position(table, column).is_ok_and(|at| matches!(table.columns[at].1, ColumnKind::Physical { .. }))
     };
@@ -76,7 +91,13 @@ fn apply(table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool
             put(table, *element, place.as_ref(), is_new)?;
         }
         Change::DropColumn(column, _) => drop(remove(table, &column)?),
-        Change::DropKey => check_presence("primary key", !std::mem::take(&mut table.primary_key).is_empty(), false)?,
+        Change::DropKey(given) => {
+            check_presence("primary key", !table.primary_key.is_empty(), false)?;
+            if let Some(given) = given {
+                check_key_name(name, table, &given)?;
+            }
+            (table.primary_key, table.key_name) = (Vec::new(), None);
+        }
         Change::DropWatermark => check_presence("watermark", table.watermark.take().is_some(), false)?,
         Change::RenameColumn(old, new) => {
             position(table, &old)?;
@@ -100,7 +121,7 @@ fn apply(table: &mut TableSyntax, change: Change, is_managed: bool, is_map: bool
 fn put(table: &mut TableSyntax, element: TableSyntax, place: Option<&Place>, is_new: bool) -> Result<()> {
     if !element.primary_key.is_empty() {
         check_presence("primary key", !table.primary_key.is_empty(), is_new)?;
-        table.primary_key = element.primary_key;
+        (table.primary_key, table.key_name) = (element.primary_key, element.key_name);
     }
     if let Some(watermark) = element.watermark {
         check_presence("watermark", table.watermark.replace(watermark).is_some(), is_new)?;

@@ -30,6 +30,7 @@ SELECT * FROM TUMBLE((SELECT MAX(ts) t FROM e), DESCRIPTOR(t), INTERVAL '1' DAY)
 SELECT COUNT(*) FROM e JOIN r USING (k) GROUP BY TUMBLE(e.ts, INTERVAL '1' DAY) => needs a time attribute
 SELECT COUNT(*) FROM e LEFT JOIN r ON e.ts = r.ts GROUP BY TUMBLE(r.ts, INTERVAL '1' DAY) => needs a time attribute
 SELECT * FROM e ORDER BY v => column 17 ... add a LIMIT
+SELECT SUM(v) OVER (wx ORDER BY ts) FROM e WINDOW w AS (PARTITION BY k) => there is no window `wx` ... `w`
 SELECT * FROM e OFFSET 2 => OFFSET needs a LIMIT
 SELECT NTILE(2) OVER (ORDER BY ts) FROM e => NTILE is not supported ... column 8
 SELECT SUM(v) OVER (ORDER BY id ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING) FROM e => reverse the order

@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use keystead_sql_types::data::{SqlType, Value};
 use keystead_stream::Result;
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{self, Serialize, Serializer};
 use std::fmt;
 
@@ -59,12 +59,48 @@ impl Serialize for List<'_> {
     }
 }
 
-/// The JSON text of a MessagePack value. Bytes become base64, and the keys of maps text.
+/// The JSON text of a MessagePack value. Bytes become base64, and timestamps and the keys of maps text.
 pub fn to_json(bytes: &[u8]) -> Result<Vec<u8>> {
     let (mut parser, mut json) = (rmp_serde::Deserializer::from_read_ref(bytes), Vec::with_capacity(bytes.len() * 2));
     parser.set_max_depth(MAX_DEPTH);
     Json(&mut json).deserialize(&mut parser).map_err(|error| bad(format!("the value is not MessagePack: {error}")))?;
     Ok(json)
+}
+
+/// A value of an extension type.
+pub enum Extension<'a> {
+    /// The standard timestamp, in ISO 8601.
+    Timestamp(String),
+    /// The data of any other type, or of a timestamp that SQL cannot hold.
+    Other(&'a [u8]),
+}
+
+impl<'a> Extension<'a> {
+    /// Reads what the parser passes to `visit_newtype_struct`.
+    pub fn read<D: Deserializer<'a>>(parser: D) -> Result<Self, D::Error> {
+        const TIMESTAMP: i8 = -1;
+        let (tag, data) = <(i8, &'a [u8])>::deserialize(parser)?;
+        let text = if tag == TIMESTAMP { timestamp(data) } else { None };
+        Ok(text.map_or(Extension::Other(data), Extension::Timestamp))
+    }
+}
+
+fn timestamp(data: &[u8]) -> Option<String> {
+    let (seconds, nanos) = match data.len() {
+        4 => (i64::from(u32::from_be_bytes(data.try_into().ok()?)), 0),
+        8 => {
+            let both = u64::from_be_bytes(data.try_into().ok()?);
+            ((both & ((1 << 34) - 1)).cast_signed(), (both >> 34).cast_signed())
+        }
+        _ => {
+            let (nanos, seconds) = data.split_first_chunk::<4>()?;
+            (i64::from_be_bytes(seconds.try_into().ok()?), i64::from(u32::from_be_bytes(*nanos)))
+        }
+    };
+    let mut text = Vec::new();
+    scalar::write_timestamp(&mut text, seconds.checked_mul(1_000_000)?.checked_add(nanos / 1_000)?, b'T').ok()?;
+    text.push(b'Z');
+    String::from_utf8(text).ok()
 }
 
 struct Json<'a>(&'a mut Vec<u8>);
@@ -87,7 +123,14 @@ impl<'de> Visitor<'de> for Json<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value without extension types")
+        f.write_str("any value")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        match Extension::read(parser)? {
+            Extension::Timestamp(text) => self.put(text),
+            Extension::Other(data) => self.visit_bytes(data),
+        }
     }
 
     fn visit_unit<E: de::Error>(self) -> Result<(), E> {

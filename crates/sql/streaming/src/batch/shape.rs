@@ -1,6 +1,7 @@
 //! Infers the type of a map's values from a sample.
 
 use crate::data::{Column, SqlType};
+use keystead_formats::sql::msgpack::Extension;
 use keystead_stream::engine::MapCodec;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
@@ -116,6 +117,13 @@ impl<'de> Visitor<'de> for Shape {
         Ok(SqlType::Bytes)
     }
 
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, from: D) -> Result<SqlType, D::Error> {
+        Ok(match Extension::read(from)? {
+            Extension::Timestamp(_) => SqlType::Timestamp(6),
+            Extension::Other(_) => SqlType::Bytes,
+        })
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<SqlType, A::Error> {
         let mut ty = SqlType::Null;
         while let Some(element) = elements.next_element_seed(Shape(self.0 + 1))? {
@@ -140,6 +148,13 @@ impl<'de> Visitor<'de> for Shape {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn extensions_are_timestamps_or_bytes() {
+        let value = b"\x82\xa1t\xd6\xff\x65\x53\xf1\x00\xa1x\xd4\x05\x07";
+        let fields = vec![Column::new("t", SqlType::Timestamp(6)), Column::new("x", SqlType::Bytes)];
+        assert_eq!(value_type(&[(MapCodec::Msgpack, &value[..])], MapCodec::Msgpack), SqlType::Row(fields));
+    }
 
     #[test]
     fn the_type_fits_every_value_of_the_sample() {

@@ -92,6 +92,17 @@ fn entries_of_every_codec_are_rows() {
     }
     assert_eq!(read(&counter, b"k", MapCodec::Json, br#"{"b":1.5}"#).unwrap_err().location(), "map m, key k, column b");
 
+    // The three forms of MessagePack's timestamp, each beside an extension that no column reads.
+    let dated = format(&[0], &[SqlType::String, SqlType::Timestamp(6)]);
+    for (time, micros) in [
+        (&b"\xd6\xff\x65\x53\xf1\x00"[..], 1_700_000_000_000_000),
+        (b"\xd7\xff\x00\x00\x0f\xa0\x00\x00\x00\x02", 2_000_001),
+        (b"\xc7\x0c\xff\x00\x00\x03\xe8\xff\xff\xff\xff\xff\xff\xff\xff", -999_999),
+    ] {
+        let value = [&b"\x82\xa1x\xd4\x05\x07\xa1b"[..], time].concat();
+        assert_eq!(read(&dated, b"k", MapCodec::Msgpack, &value).unwrap(), [text("k"), number(micros)]);
+    }
+
     let pair = format(&[1, 0], &[SqlType::String, SqlType::Int, SqlType::Timestamp(3)]);
     let mut key = Vec::new();
     pair.write_key(&[number(7), text("x")], &mut key).unwrap();

@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use keystead_sql_types::data::{SqlType, Value};
 use keystead_stream::Result;
-use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::ser::{self, Serialize, Serializer};
 use std::fmt;
 
@@ -65,6 +65,40 @@ pub fn to_json(bytes: &[u8]) -> Result<Vec<u8>> {
     parser.set_max_depth(MAX_DEPTH);
     Json(&mut json).deserialize(&mut parser).map_err(|error| bad(format!("the value is not MessagePack: {error}")))?;
     Ok(json)
+}
+
+/// The members of a map with text keys, in their order, each with the bytes of its value.
+pub fn members(bytes: &[u8]) -> Result<Vec<(String, &[u8])>> {
+    let (count, mut rest) = match bytes {
+        [marker @ 0x80..=0x8f, rest @ ..] => (u32::from(marker & 0x0f), rest),
+        [0xde, a, b, rest @ ..] => (u32::from_be_bytes([0, 0, *a, *b]), rest),
+        [0xdf, a, b, c, d, rest @ ..] => (u32::from_be_bytes([*a, *b, *c, *d]), rest),
+        _ => return Err(bad("the value is not a MessagePack map")),
+    };
+    let damaged = |error: rmp_serde::decode::Error| bad(format!("the value is not a map with text keys: {error}"));
+    let mut members = Vec::new();
+    for _ in 0..count {
+        let name: String = rmp_serde::from_read(&mut rest).map_err(damaged)?;
+        let start = rest;
+        let IgnoredAny = rmp_serde::from_read::<_, IgnoredAny>(&mut rest).map_err(damaged)?;
+        members.push((name, &start[..start.len() - rest.len()]));
+    }
+    Ok(members)
+}
+
+/// The map with these [`members`].
+pub fn of_members(members: &[(String, &[u8])]) -> Result<Vec<u8>> {
+    let count = members.len() as u32;
+    let mut out = match count.to_be_bytes() {
+        [0, 0, 0, few @ 0..=0x0f] => vec![0x80 | few],
+        [0, 0, a, b] => vec![0xde, a, b],
+        [a, b, c, d] => vec![0xdf, a, b, c, d],
+    };
+    for (name, value) in members {
+        rmp_serde::encode::write(&mut out, name)?;
+        out.extend_from_slice(value);
+    }
+    Ok(out)
 }
 
 /// A value of an extension type.

@@ -71,6 +71,20 @@ fn a_map_without_a_key_holds_each_row_as_often_as_it_occurs() {
 }
 
 #[test]
+fn an_update_changes_only_the_assigned_fields() {
+    let updated = |codec: &str, old: &[u8], new: &[u8]| {
+        let columns = ["k", "a", "b", "c"].map(|name| Column::new(name, SqlType::String)).to_vec();
+        let mut table = Table { primary_key: vec![0], ..values("m", columns, Vec::new()) };
+        table.options.insert("value.format".to_owned(), codec.to_owned());
+        MapFormat::new(&table).unwrap().keep_unassigned(b"x", old, new, &[1]).unwrap()
+    };
+    let json = updated("json", br#"{"b":1.50,"a":"old"}"#, br#"{"k":"x","a":"new","b":"1.5","c":null}"#);
+    assert_eq!(json, br#"{"b":1.50,"a":"new"}"#);
+    let packed = updated("msgpack", b"\x81\xa1b\xd4\x05\x07", b"\x83\xa1k\xa1x\xa1a\xa1n\xa1b\xa0");
+    assert_eq!(packed, b"\x82\xa1b\xd4\x05\x07\xa1a\xa1n");
+}
+
+#[test]
 fn entries_of_every_codec_are_rows() {
     let format = |key: &[usize], columns: &[SqlType]| {
         let columns = columns.iter().zip(["a", "b", "c"]).map(|(ty, name)| Column::new(name, ty.clone())).collect();

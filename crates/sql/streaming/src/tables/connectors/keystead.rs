@@ -98,31 +98,24 @@ impl MapFormat {
         Err(bad(cause).at(self.place(key)).with_remedy(remedy))
     }
 
-    /// An updated entry in which the other fields are as they were, although their columns may have rounded them.
+    /// The old entry with the assigned fields of the new one. The others keep their bytes, which their columns might
+    /// round or retype, and those that it lacks stay absent.
     pub fn keep_unassigned(&self, key: &[u8], old: &[u8], new: &[u8], assigned: &[usize]) -> Result<Vec<u8>> {
         if self.is_raw {
             return Ok(new.to_vec());
         }
-        let members = |value: &[u8]| -> Result<BTreeMap<String, Box<RawValue>>> {
-            let converted = (self.codec == MapCodec::Msgpack).then(|| msgpack::to_json(value)).transpose()?;
-            Ok(serde_json::from_slice(converted.as_deref().unwrap_or(value))?)
-        };
-        let (mut kept, mut all) = (members(old)?, members(new)?);
-        kept.retain(|name, member| {
-            assigned.iter().all(|at| self.columns[*at].name != *name)
-                && all.get(name).map(|it| it.get()) != Some(member.get())
-        });
-        match kept.keys().next() {
-            None => Ok(new.to_vec()),
-            Some(name) if self.codec == MapCodec::Msgpack => {
-                let cause = format!("the update would also change the field '{}'", printable(name));
-                Err(bad(cause).at(self.place(key)).with_remedy("declare the type that it has, or SET it too"))
-            }
-            Some(_) => {
-                all.extend(kept);
-                Ok(serde_json::to_vec(&all)?)
+        let is_packed = self.codec == MapCodec::Msgpack;
+        let members = if is_packed { msgpack::members } else { json_members };
+        let (mut all, new) = (members(old).map_err(|error| located(error, &self.place(key)))?, members(new)?);
+        // An update cannot change the key.
+        for name in assigned.iter().filter(|at| !self.key.contains(at)).map(|at| &self.columns[*at].name) {
+            match new.iter().find(|member| member.0 == *name) {
+                Some(member) if all.iter().all(|it| it.0 != *name) => all.push(member.clone()),
+                Some(member) => all.iter_mut().filter(|it| it.0 == *name).for_each(|it| it.1 = member.1),
+                None => all.retain(|it| it.0 != *name),
             }
         }
+        if is_packed { msgpack::of_members(&all) } else { json_of_members(&all) }
     }
 
     /// Whether several keys may be read as the same values.
@@ -285,6 +278,29 @@ impl MapFormat {
             Ok(())
         })
     }
+}
+
+/// The members of a JSON object in their order, each with the text of its value.
+fn json_members(json: &[u8]) -> Result<Vec<(String, &[u8])>> {
+    let by_name: BTreeMap<String, &RawValue> = serde_json::from_slice(json)?;
+    let mut members = Vec::from_iter(by_name.into_iter().map(|(name, value)| (name, value.get().as_bytes())));
+    // The values are slices of the text, so their addresses have its order.
+    members.sort_by_key(|member| member.1.as_ptr().addr());
+    Ok(members)
+}
+
+fn json_of_members(members: &[(String, &[u8])]) -> Result<Vec<u8>> {
+    let mut out = vec![b'{'];
+    for (name, value) in members {
+        if out.len() > 1 {
+            out.push(b',');
+        }
+        serde_json::to_writer(&mut out, name)?;
+        out.push(b':');
+        out.extend_from_slice(value);
+    }
+    out.push(b'}');
+    Ok(out)
 }
 
 /// A member of an object, at any depth, that its type does not have.

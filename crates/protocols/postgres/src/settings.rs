@@ -24,7 +24,7 @@ const ANY: &[&str] = &[""];
 const KNOWN: &[(&str, &str, &[&str])] = &[
     ("server_version", VERSION, &[]),
     ("server_encoding", "UTF8", &[]),
-    ("client_encoding", "UTF8", &["utf-8", "unicode"]),
+    ("client_encoding", "UTF8", &["utf-8", "unicode", "sql_ascii"]),
     ("DateStyle", "ISO, MDY", &["iso"]),
     ("IntervalStyle", "postgres", &[]),
     ("TimeZone", "UTC", &["etc/utc"]),
@@ -87,6 +87,44 @@ fn is_zero_offset(zone: &str) -> bool {
     offset == "gmt" || offset.starts_with('0') && offset.bytes().all(|byte| matches!(byte, b'0' | b':'))
 }
 
+/// Whether a search path has `public`, and no other schema that could hold a table.
+fn is_public_path(path: &str) -> bool {
+    let mut schemas = path.split(',').map(|schema| schema.trim().trim_matches('"').to_ascii_lowercase());
+    schemas.clone().any(|schema| schema == "public")
+        && schemas.all(|schema| matches!(schema.as_str(), "public" | "$user" | "pg_catalog" | "pg_temp"))
+}
+
+/// Splits at blanks, unless a backslash precedes them.
+fn words(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut letters) = (Vec::new(), String::new(), text.chars());
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => word.extend(letters.next()),
+            _ if letter.is_ascii_whitespace() => words.push(std::mem::take(&mut word)),
+            _ => word.push(letter),
+        }
+    }
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    words
+}
+
+/// The settings in the startup parameter `options`: `-c name=value`, `-cname=value` or `--name=value`.
+fn options(text: &str) -> Result<Vec<(String, String)>> {
+    let (mut settings, mut words) = (Vec::new(), words(text).into_iter());
+    while let Some(word) = words.next() {
+        let setting = match word.strip_prefix("-c").or_else(|| word.strip_prefix("--")) {
+            Some("") => words.next(),
+            rest => rest.map(str::to_owned),
+        };
+        let Some((key, value)) = setting.as_deref().and_then(|setting| setting.split_once('=')) else {
+            return Err(Error::new("42601", format!("{word:?} in options sets nothing; write -c name=value")));
+        };
+        settings.push((key.replace('-', "_"), value.to_owned()));
+    }
+    Ok(settings)
+}
+
 /// A connection's settings.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
@@ -98,25 +136,31 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Takes `application_name`, `search_path` and the isolation level from a startup message.
-    pub fn at_startup<'a>(given: impl Iterator<Item = (&'a String, &'a String)>) -> Settings {
+    /// Applies a startup message as `SET` would. As in Postgres, a parameter overrides the same one in `options`.
+    pub fn at_startup(given: &BTreeMap<String, String>) -> Result<Settings> {
+        // JDBC always sends these two, whatever the application wants, and then follows the zone that it is told.
+        let is_jdbc = given.contains_key("TimeZone") && given.get("DateStyle").is_some_and(|style| style == "ISO");
+        let is_setting = |key: &str| match key {
+            "user" | "database" | "options" => false,
+            "TimeZone" => !is_jdbc,
+            _ => !key.starts_with("_pq_."),
+        };
+        let mut all = options(given.get("options").map_or("", String::as_str))?;
+        all.extend(given.iter().filter(|(key, _)| is_setting(key)).map(|(key, value)| (key.clone(), value.clone())));
         let mut settings = Settings::default();
-        for (key, value) in given {
-            let named = match key.as_str() {
-                "application_name" | "search_path" => {
-                    settings.startup.extend(find(key).map(|(name, ..)| (*name, value.as_str().into())));
-                    continue;
-                }
-                DEFAULT_ISOLATION => value,
-                "options" => value.split_once("default_transaction_isolation=").map_or("", |(_, rest)| rest),
-                _ => continue,
+        for (key, value) in &all {
+            let (name, value) = match find(key)?.0 {
+                // No transaction is open yet, so these would be forgotten.
+                READ_ONLY => (DEFAULT_READ_ONLY, value.as_str()),
+                ISOLATION => (DEFAULT_ISOLATION, value.as_str()),
+                // asyncpg quotes it.
+                name @ "client_encoding" => (name, value.trim_matches('\'')),
+                name => (name, value.as_str()),
             };
-            let named = named.replace('\\', "").to_ascii_lowercase();
-            let level = LEVELS.iter().find(|level| named.starts_with(*level));
-            settings.startup.extend(level.map(|level| (DEFAULT_ISOLATION, (*level).into())));
+            settings.set(name, Some(value), false)?;
         }
-        settings.reset();
-        settings
+        settings.startup = settings.session.clone();
+        Ok(settings)
     }
 
     /// `RESET ALL`.
@@ -159,6 +203,9 @@ impl Settings {
         value = &value[..value.floor_char_boundary(MAX_VALUE_BYTES)];
         if *name == "TimeZone" && is_zero_offset(value) {
             value = default;
+        } else if *name == "search_path" && !is_public_path(value) {
+            let message = "search_path is always public; to work in another database, run USE with its name";
+            return Err(Error::new("0A000", message));
         } else if *others == LEVELS {
             let unknown = || Error::new("22023", format!("{name} is one of: {}", LEVELS.join(", ")));
             value = LEVELS.iter().find(|level| level.eq_ignore_ascii_case(value)).ok_or_else(unknown)?;
@@ -166,9 +213,12 @@ impl Settings {
             value = if text::read(value, Type::BOOL)?.0 == Value::Bool(true) { "on" } else { "off" };
         }
         if !value.eq_ignore_ascii_case(default) && !others.iter().any(|other| value.to_lowercase().starts_with(other)) {
-            let remedy =
-                if *name == "TimeZone" { "; SET 'table.local-time-zone' to compute in another zone" } else { "" };
-            return Err(Error::new("0A000", format!("{name} is always {default}{remedy}")));
+            let remedy = if *name == "TimeZone" {
+                "SET 'table.local-time-zone' to compute in another zone"
+            } else {
+                "leave it unset"
+            };
+            return Err(Error::new("0A000", format!("{name} is always {default}; {remedy}")));
         }
         self.local.remove(name);
         let values =
@@ -180,5 +230,54 @@ impl Settings {
     /// Forgets the values that were set for one transaction.
     pub fn end_transaction(&mut self) {
         self.local.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn start(given: &[(&str, &str)]) -> Result<Settings> {
+        Settings::at_startup(&given.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
+    }
+
+    #[test]
+    fn a_startup_setting_is_obeyed_also_after_a_reset() {
+        for given in [
+            (DEFAULT_READ_ONLY, "true"),
+            (READ_ONLY, "on"),
+            ("options", "-c default_transaction_read_only=on"),
+            ("options", "-cjit=off  --default-transaction-read-only=on"),
+        ] {
+            let mut settings = start(&[given]).unwrap();
+            settings.end_transaction();
+            settings.reset();
+            assert!(settings.is_read_only(), "{given:?}");
+        }
+        assert!(start(&[("options", r"-c default_transaction_isolation=repeatable\ read")]).unwrap().wants_snapshot());
+    }
+
+    #[test]
+    fn a_startup_setting_that_would_be_ignored_is_refused() {
+        for (given, expected) in [
+            (("search_path", "shop"), "0A000"),
+            (("options", "-c search_path=shop,public"), "0A000"),
+            (("timezone", "Asia/Tokyo"), "0A000"),
+            (("TimeZone", "Asia/Tokyo"), "0A000"),
+            (("statement_timeout", "500"), "0A000"),
+            (("options", "-c role=reader"), "42704"),
+            (("options", "-c"), "42601"),
+        ] {
+            assert!(matches!(start(&[given]), Err(Error::State(state, _)) if state == expected), "{given:?}");
+        }
+    }
+
+    #[test]
+    fn what_drivers_send_unasked_is_accepted() {
+        let jdbc = [("user", "me"), ("DateStyle", "ISO"), ("TimeZone", "Asia/Tokyo"), ("extra_float_digits", "2")];
+        assert_eq!(start(&jdbc).unwrap().get("TimeZone").unwrap(), "UTC");
+        for encoding in ["UTF8", "'utf-8'", "SQL_ASCII"] {
+            start(&[("client_encoding", encoding), ("search_path", "\"$user\", public")]).unwrap();
+        }
     }
 }

@@ -6,6 +6,8 @@ use super::{TICKS, numbers, one_peer, pipelines, run};
 use crate::common::until;
 use keystead::Grid;
 use keystead::error::Code;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::process::Command;
 
 const STOCK: &str =
@@ -46,6 +48,35 @@ async fn psql_lists_describes_and_queries() {
         let said = psql(command).await;
         assert!(parts.iter().all(|part| said.contains(part)), "{command}: {said}");
         assert_eq!(said.contains("ERROR"), parts[0] == "ERROR:", "{command}: {said}");
+    }
+    grid.shutdown().await;
+}
+
+/// Sends a startup message. Returns the socket, and the answer up to the first `ReadyForQuery` or the end.
+async fn connect(grid: &Grid, user: &str, database: &str) -> (TcpStream, String) {
+    let mut socket = TcpStream::connect(grid.postgres_address().expect("enabled").to_string()).await.expect("connects");
+    let body = format!("\0\x03\0\0user\0{user}\0database\0{database}\0\0");
+    socket.write_u32(body.len() as u32 + 4).await.expect("sent");
+    socket.write_all(body.as_bytes()).await.expect("sent");
+    let mut answer = Vec::new();
+    while !answer.ends_with(b"Z\0\0\0\x05I") && socket.read_buf(&mut answer).await.expect("an answer") > 0 {}
+    (socket, String::from_utf8_lossy(&answer).into_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_to_another_database_is_refused() {
+    let (grid, client) = one_peer(|builder| builder.postgres("127.0.0.1:0")).await;
+    run(&client, "CREATE DATABASE shop").await;
+    for (user, database, expected) in [
+        ("me", "keystead", "server_version"),
+        ("me", "postgres", "server_version"),
+        ("me", "me", "server_version"),
+        ("me", "missing", "3D000"),
+        ("me", "shop", "3D000"),
+        ("shop", "shop", "3D000"),
+    ] {
+        let (_, answer) = connect(&grid, user, database).await;
+        assert!(answer.contains(expected), "{user} in {database}: {answer:?}");
     }
     grid.shutdown().await;
 }

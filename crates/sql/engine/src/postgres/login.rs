@@ -1,10 +1,12 @@
 //! The start of a connection: TLS, the startup message and the login.
 
 use super::Server;
-use crate::session::{Caller, Error};
+use crate::session::{Caller, Error, Shared};
 use bytes::Bytes;
+use keystead_pg::catalog::DATABASE;
 use keystead_pg::server::wire::{self, Failure, Phase, Reader, Result, Socket, Writer};
 use keystead_pg::settings::Settings;
+use keystead_sql_syntax::databases::is_default_qualifier;
 use pgwire::messages::response::{GssEncResponse, SslResponse};
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, PasswordMessageFamily, Startup};
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage};
@@ -78,6 +80,37 @@ pub(super) struct Client {
     pub(super) user: String,
     pub(super) is_trusted: bool,
     pub(super) settings: Settings,
+    pub(super) database: Database,
+}
+
+/// The database that a client has named.
+pub(super) enum Database {
+    Default,
+    /// `postgres` or the user's name, which drivers send if they are given none.
+    Implied(String),
+    Other(String),
+}
+
+impl Database {
+    fn of(name: Option<&str>, user: &str) -> Self {
+        match name.filter(|name| !name.is_empty() && !is_default_qualifier(name)) {
+            None => Database::Default,
+            Some(name) if name == user || name == "postgres" => Database::Implied(name.to_owned()),
+            Some(name) => Database::Other(name.to_owned()),
+        }
+    }
+
+    /// Refuses all but the default database. In another, `public` and the catalogue would still mean the default's tables.
+    pub(super) async fn check(&self, shared: &Shared) -> Result<()> {
+        let name = match self {
+            Database::Default => return Ok(()),
+            Database::Implied(name) if !shared.has_database(name).await? => return Ok(()),
+            Database::Implied(name) | Database::Other(name) => name,
+        };
+        let cause = format!("cannot connect to the database {name:?}: a connection starts in \"{DATABASE}\"");
+        let remedy = format!("connect to {DATABASE}, and run USE to work in another database");
+        Err(Failure::with_state("3D000", &Error::invalid(cause, remedy).lowered()))
+    }
 }
 
 /// A connection after its login. Without a client it only carried a cancellation, or the client has left.
@@ -196,11 +229,12 @@ async fn log_in(
         }
     };
     writer.push(Backend::Authentication(Authentication::Ok))?;
-    let settings = Settings::at_startup(startup.parameters.iter());
+    let settings = Settings::at_startup(&startup.parameters)?;
     Ok(Some(Client {
         caller,
         user: login.token_user().unwrap_or_else(|| user.to_owned()),
         is_trusted: method == Method::Trust,
         settings,
+        database: Database::of(startup.parameters.get("database").map(String::as_str), user),
     }))
 }

@@ -14,7 +14,7 @@ mod statements;
 pub use keystead_pg::server::wire::{Io, Socket};
 pub use login::{Login, Method, Refusal};
 
-use crate::session::{Engine, Error, Result, Session};
+use crate::session::{Engine, Error, Result, Session, Shared};
 use futures::future::BoxFuture;
 use keystead_pg::server::wire::Failure;
 use keystead_pg::server::{Cancellers, Connection};
@@ -81,14 +81,22 @@ impl Server {
         Ok(())
     }
 
+    /// Opens the session of a client that has logged in.
+    async fn admit(&self, client: Result<Client, Failure>) -> Result<(Arc<Shared>, Client), Failure> {
+        let client = client?;
+        let shared = self.engine.admit(client.caller.clone())?;
+        client.database.check(&shared).await?;
+        Ok((shared, client))
+    }
+
     #[expect(clippy::disallowed_methods, reason = "SQL is not simulated")]
     async fn serve(self, socket: Socket, login: Box<dyn Login>, starting: OwnedSemaphorePermit) -> io::Result<()> {
         let Started { reader, writer, client } =
             tokio::time::timeout(STARTUP_TIMEOUT, login::start(&self, socket, login)).await??;
         drop(starting);
         let Some(client) = client.transpose() else { return Ok(()) };
-        let (mut writer, served) = match client.and_then(|it| Ok((self.engine.admit(it.caller.clone())?, it))) {
-            Ok((shared, Client { caller, user, is_trusted, settings })) => {
+        let (mut writer, served) = match self.admit(client).await {
+            Ok((shared, Client { caller, user, is_trusted, settings, .. })) => {
                 // The key is all that a cancellation needs, so it comes from a cryptographic generator.
                 let random: u64 = rand::random();
                 let key = ((random >> 33) as i32, random as i32);

@@ -206,6 +206,12 @@ impl Shared {
         Shared { host, functions: self.functions.clone(), pool: self.pool.clone(), permit: self.permit.clone() }
     }
 
+    /// Whether `CREATE DATABASE` has made one of this name.
+    pub(crate) async fn has_database(&self, name: &str) -> Result<bool> {
+        let objects = self.host.objects().await?;
+        Ok(objects.contains_key(&syntax::databases::key(Some(name), "")))
+    }
+
     /// The memory pool and the spill files of batch queries.
     pub(crate) fn resources(&self) -> Result<Arc<RuntimeEnv>> {
         self.pool.resources.get_or_init(|| Ok(pools::resources(self.memory_bytes())?)).clone()

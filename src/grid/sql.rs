@@ -117,7 +117,8 @@ impl Sql {
 
     pub(super) fn serve_postgres(&self, mut listener: Box<dyn Listener>, stop: CancellationToken) {
         let Ok(node) = self.host.node() else { return };
-        let (server, access, acceptor) = (Server::new(self.engine.clone()), node.access.clone(), node.acceptor());
+        let server = Server::new(self.engine.clone(), node.settings.peer.grpc.max_connections);
+        let (access, acceptor) = (node.access.clone(), node.acceptor());
         clock::spawn(async move {
             let lobby = Lobby::default();
             while let Some((io, from)) = stop.run_until_cancelled(next_connection(&mut *listener, "postgres")).await {

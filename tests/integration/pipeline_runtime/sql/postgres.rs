@@ -82,6 +82,23 @@ async fn a_connection_to_another_database_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_lock_nobody_out() {
+    let (grid, client) = one_peer(|builder| builder.postgres("127.0.0.1:0")).await;
+    let mut idle = Vec::new();
+    for _ in 0..140 {
+        let (mut socket, answer) = connect(&grid, "me", "keystead").await;
+        assert!(answer.contains("server_version"), "{answer:?}");
+        // Each has run a statement, whose place must be free again.
+        socket.write_all(b"Q\0\0\0\x0dSHOW jit\0").await.expect("sent");
+        assert_eq!(socket.read_u8().await.expect("an answer"), b'T');
+        idle.push(socket);
+    }
+    run(&client, "CREATE DATABASE shop").await;
+    drop(idle);
+    grid.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn psycopg_binds_prepares_streams_and_cancels() {
     let python = std::env::var("KEYSTEAD_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let import = Command::new(&python).args(["-c", "import psycopg"]).output().await;

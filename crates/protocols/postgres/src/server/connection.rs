@@ -15,7 +15,7 @@ use std::io;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 /// Runs work on the threads of a [`Session`].
 pub type Spawn = Box<dyn Fn(BoxFuture<'static, ()>) -> io::Result<()> + Send + Sync>;
@@ -35,6 +35,8 @@ pub struct Connection {
     /// After an error in an extended query, messages are skipped up to the next Sync.
     is_skipping: bool,
     canceller: Arc<Canceller>,
+    /// Held only on the session's threads, so an idle connection keeps no other from running.
+    place: Option<OwnedSemaphorePermit>,
 }
 
 /// Why a connection has left its thread.
@@ -78,6 +80,7 @@ impl Connection {
             deferred,
             is_skipping,
             canceller,
+            place: None,
         };
         Box::pin(alternate(Box::new((connection, revoked)), reader, sender, spawn, key))
     }
@@ -159,6 +162,10 @@ impl Connection {
     }
 
     async fn handle(&mut self, message: &Frontend) -> Result<()> {
+        // The Sync after a refusal must not wait again.
+        if self.is_on_session_threads && self.place.is_none() && !matches!(message, Frontend::Sync(_)) {
+            self.place = Some(self.session.admit().await?);
+        }
         match message {
             Frontend::Query(query) => self.simple_query(&query.query).await,
             Frontend::Parse(parse) => self.parse(parse),
@@ -198,6 +205,7 @@ async fn alternate(
                 // Their queries belong to these threads.
                 watched.0.portals.clear();
             }
+            watched.0.place = None;
             drop(report.send((watched, turn)));
         }))?;
         (watched, turn) = tokio::select! {

@@ -11,6 +11,7 @@ use keystead_sql_streaming::budget::Budget;
 use keystead_sql_tables::plan::{Direct, Plan, Template};
 use std::any::Any;
 use std::sync::Arc;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// A statement as its [`Session`] has parsed it.
 pub trait Parsed: Any + Send + Sync {
@@ -45,6 +46,9 @@ pub trait Session: Send + 'static {
 
     /// Drops the temporary objects, and perhaps the engine's settings.
     fn discard(&mut self, is_all: bool);
+
+    /// Waits for a place among the statements that run on the engine's threads.
+    async fn admit(&mut self) -> Result<OwnedSemaphorePermit>;
 
     /// The budget of a new statement.
     fn budget(&self) -> Budget;

@@ -18,6 +18,7 @@ use crate::session::{Engine, Error, Result, Session, Shared};
 use futures::future::BoxFuture;
 use keystead_pg::server::wire::Failure;
 use keystead_pg::server::{Cancellers, Connection};
+use keystead_stream::ErrorKind;
 use login::{Client, Started};
 use statements::Context;
 use std::io;
@@ -28,6 +29,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Connections that have not logged in yet. Further ones are closed. A peer with users makes room at 256 instead.
 const MAX_STARTING: usize = 272;
+/// Statements on the engine's threads. An idle connection has none.
+const MAX_RUNNING: usize = 128;
 /// For the TLS handshake and the login together. A JVM that has just started on a busy machine needs over 10 s.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// For the last error of a connection, whose client may have stopped reading.
@@ -39,6 +42,9 @@ pub struct Server {
     engine: Engine,
     cancellers: Arc<Cancellers>,
     starting: Arc<Semaphore>,
+    max_connections: usize,
+    connections: Arc<Semaphore>,
+    running: Arc<Semaphore>,
 }
 
 impl From<Error> for Failure {
@@ -48,9 +54,11 @@ impl From<Error> for Failure {
 }
 
 impl Server {
-    /// A server without connections.
-    pub fn new(engine: Engine) -> Self {
-        Server { engine, cancellers: Arc::default(), starting: Arc::new(Semaphore::new(MAX_STARTING)) }
+    /// A server for at most `max_connections` clients that have logged in.
+    pub fn new(engine: Engine, max_connections: usize) -> Self {
+        let [starting, connections, running] =
+            [MAX_STARTING, max_connections, MAX_RUNNING].map(|most| Arc::new(Semaphore::new(most)));
+        Server { engine, cancellers: Arc::default(), starting, max_connections, connections, running }
     }
 
     /// Serves a connection until it closes or `stop` completes. The caller's runtime reads it and runs cached plans; other
@@ -82,11 +90,19 @@ impl Server {
     }
 
     /// Opens the session of a client that has logged in.
-    async fn admit(&self, client: Result<Client, Failure>) -> Result<(Arc<Shared>, Client), Failure> {
+    async fn admit(
+        &self,
+        client: Result<Client, Failure>,
+    ) -> Result<(Arc<Shared>, Client, OwnedSemaphorePermit), Failure> {
         let client = client?;
-        let shared = self.engine.admit(client.caller.clone())?;
+        let shared = Arc::new(self.engine.open(client.caller.clone())?);
+        let place = self.connections.clone().try_acquire_owned().map_err(|_| {
+            let cause = format!("this peer has {} Postgres connections, its limit", self.max_connections);
+            let remedy = "close some, use another peer, or raise max_connections in the [limits] table";
+            Failure::with_state("53300", &Error::new(ErrorKind::Unavailable, cause, remedy).lowered())
+        })?;
         client.database.check(&shared).await?;
-        Ok((shared, client))
+        Ok((shared, client, place))
     }
 
     #[expect(clippy::disallowed_methods, reason = "SQL is not simulated")]
@@ -96,12 +112,13 @@ impl Server {
         drop(starting);
         let Some(client) = client.transpose() else { return Ok(()) };
         let (mut writer, served) = match self.admit(client).await {
-            Ok((shared, Client { caller, user, is_trusted, settings, .. })) => {
+            Ok((shared, Client { caller, user, is_trusted, settings, .. }, _place)) => {
                 // The key is all that a cancellation needs, so it comes from a cryptographic generator.
                 let random: u64 = rand::random();
                 let key = ((random >> 33) as i32, random as i32);
                 let who = keystead_pg::catalog::Connection { user, is_trusted, process: key.0, ..Default::default() };
-                let (context, engine) = (Box::new(Context::new(Session::open(shared), who)), self.engine.clone());
+                let (context, engine) =
+                    (Box::new(Context::new(Session::open(shared), who, self.running.clone())), self.engine.clone());
                 let spawn = Box::new(move |work| engine.spawn(work).map_err(io::Error::other));
                 // A connection cannot log in again, so it ends with its credentials, and a pool then opens another.
                 let revoked = Box::pin(async move { Failure::with_state("28000", &caller.revoked().await.lowered()) });

@@ -1,8 +1,8 @@
 //! Runs a Postgres client's statements.
 
 use super::command::Command;
-use super::{catalog, copy, dialect, results};
-use crate::session::{Outcome, Resource, Role, Rows, Session, is_permanent, is_write};
+use super::{MAX_RUNNING, catalog, copy, dialect, results};
+use crate::session::{Error, Outcome, Resource, Role, Rows, Session, is_permanent, is_write};
 use keystead_pg::Type;
 use keystead_pg::catalog::{Connection, Snapshot};
 use keystead_pg::codec::Field;
@@ -15,15 +15,33 @@ use keystead_sql_syntax::{Grid, GridStatement, Statement};
 use keystead_sql_tables::Transaction;
 use keystead_sql_tables::plan::{Direct, Plan, Template};
 use keystead_sql_types::budget::Budget;
+use keystead_stream::ErrorKind;
 use std::any::Any;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How long a statement waits for its turn. Those that run may never end.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a connection's statements share.
 pub(super) struct Context {
     session: Session,
     connection: Connection,
+    /// The places of the running statements of all connections.
+    running: Arc<Semaphore>,
+}
+
+#[expect(clippy::disallowed_methods, reason = "SQL is not simulated")]
+async fn wait_for_place(running: Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
+    let place = tokio::time::timeout(ADMISSION_TIMEOUT, running.acquire_owned()).await;
+    let Ok(Ok(place)) = place else {
+        let cause = format!("this peer runs {MAX_RUNNING} statements of Postgres clients, its limit");
+        return Err(Error::new(ErrorKind::Unavailable, cause, "end some, or use another peer").into());
+    };
+    Ok(place)
 }
 
 fn own(command: &dyn Parsed) -> Result<&Command> {
@@ -55,6 +73,10 @@ impl server::Session for Context {
 
     fn end(&mut self) {
         self.session.enter(None);
+    }
+
+    async fn admit(&mut self) -> Result<OwnedSemaphorePermit> {
+        wait_for_place(self.running.clone()).await
     }
 
     fn budget(&self) -> Budget {
@@ -174,8 +196,8 @@ impl server::Session for Context {
 }
 
 impl Context {
-    pub(super) fn new(session: Session, connection: Connection) -> Self {
-        Context { session, connection }
+    pub(super) fn new(session: Session, connection: Connection, running: Arc<Semaphore>) -> Self {
+        Context { session, connection, running }
     }
 
     /// The protocol has no retractions. A result that ends is sent in its final form, any other as a changelog.

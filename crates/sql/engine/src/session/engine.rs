@@ -27,7 +27,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// The memory for the sorts, joins and aggregates of all queries on a peer, unless it is configured.
 pub const DEFAULT_MEMORY_BYTES: usize = budget::MEMORY_BYTES;
-/// Running scripts and Postgres connections, together.
+/// Running scripts and pushes. Postgres connections have limits of their own, so they cannot lock these out.
 const MAX_SESSIONS: usize = 128;
 /// DataFusion recurses over plans and expressions, with large frames where it is not optimised.
 pub(super) const STACK_BYTES: usize = 64 << 20;
@@ -56,7 +56,7 @@ pub(crate) struct Shared {
     pub(crate) host: Guard,
     pub(crate) functions: Functions,
     pool: Arc<Pool>,
-    permit: Arc<OwnedSemaphorePermit>,
+    permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 /// A script to run.
@@ -174,13 +174,19 @@ impl Engine {
 
     /// Opens a session for a caller that has some role. It counts towards the limit until it is dropped.
     pub(crate) fn admit(&self, caller: Arc<dyn Caller>) -> Result<Arc<Shared>> {
-        let (pool, host) = (self.0.clone(), Guard::new(self.0.host.clone(), caller));
-        host.check_session()?;
-        let permit = pool.sessions.clone().try_acquire_owned().map_err(|_| {
+        let shared = self.open(caller)?;
+        let permit = self.0.sessions.clone().try_acquire_owned().map_err(|_| {
             let cause = format!("this peer runs {MAX_SESSIONS} SQL sessions, its limit");
             Error::new(ErrorKind::Unavailable, cause, "close some, or use another peer")
         })?;
-        Ok(Arc::new(Shared { host, functions: pool.functions.clone(), pool, permit: Arc::new(permit) }))
+        Ok(Arc::new(Shared { permit: Some(Arc::new(permit)), ..shared }))
+    }
+
+    /// The same outside of that limit.
+    pub(crate) fn open(&self, caller: Arc<dyn Caller>) -> Result<Shared> {
+        let (pool, host) = (self.0.clone(), Guard::new(self.0.host.clone(), caller));
+        host.check_session()?;
+        Ok(Shared { host, functions: pool.functions.clone(), pool, permit: None })
     }
 
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {

@@ -37,10 +37,6 @@ pub(crate) fn cell(text: &str) -> String {
     STYLE.cell(text)
 }
 
-fn unguarded(text: &str) -> &str {
-    STYLE.guard.remove(text)
-}
-
 #[derive(Deserialize)]
 struct Row {
     key: String,
@@ -82,8 +78,8 @@ impl Input for Reader {
         loop {
             match self.rows.next(Timestamp::MAX).map_err(|error| coded(&error))? {
                 Next::Event(row) => {
-                    let key = key_bytes(unguarded(&row.key), Some(map))?;
-                    let value = value_of(unguarded(&row.value), Some(map))?;
+                    let key = key_bytes(&row.key, Some(map))?;
+                    let value = value_of(&row.value, Some(map))?;
                     return Ok(Some(Record { key, value, ttl_ms: row.ttl_ms, slot: row.slot.map(Slot) }));
                 }
                 Next::Bad { error, .. } => return Err(coded(&error)),
@@ -112,13 +108,13 @@ mod tests {
 
     #[test]
     fn formulas_are_guarded_reversibly_and_numbers_are_not() {
-        for text in ["=1+1", " @x", "-A1", "+1", "\tx", "'=1", "''=1", "-inf"] {
+        for text in ["=1+1", " @x()", "-A1", "+1+1", "\t=x", "'=1", "''=1"] {
             assert_eq!(cell(text), format!("\"'{text}\""));
-            assert_eq!(unguarded(&format!("'{text}")), text);
+            assert_eq!(STYLE.guard.remove(&format!("'{text}")), text);
         }
-        for text in ["", "-4.95", "'tis", "'-5", "a=b"] {
+        for text in ["", "-4.95", "'tis", "'-5", "a=b", "+49 30", "@ann", "-inf"] {
             assert_eq!(cell(text), format!("\"{text}\""));
-            assert_eq!(unguarded(text), text);
+            assert_eq!(STYLE.guard.remove(text), text);
         }
     }
 }

@@ -48,7 +48,7 @@ fn text_stays_text_in_every_format() {
     assert_eq!(printed(&["-e", query]), "@a    b               c     d\n=1+1  x\\u{1b}[2J  -2.50  NULL\n");
     assert_eq!(
         printed(&["-e", query, "--format", "csv"]),
-        "\"'@a\",\"b\",\"c\",\"d\"\n\"'=1+1\",\"x\u{1b}[2J\",-2.50,\n"
+        "\"@a\",\"b\",\"c\",\"d\"\n\"'=1+1\",\"x\u{1b}[2J\",-2.50,\n"
     );
     assert_eq!(
         printed(&["-e", query, "--json"]),

@@ -103,7 +103,7 @@ fn events_are_partitioned_by_time_and_a_partial_batch_is_completed() {
 #[test]
 fn formulas_stay_text_and_numbers_stay_numbers() {
     let texts = ["=1+1", "+49 30", "-2+3", "@x", "\t=1", " =1", "a;=1", "=\"a\",1", "plain", ""];
-    let expected = "value\n'=1+1\n'+49 30\n'-2+3\n'@x\n\"'\t=1\"\n\"' =1\"\n\"a;=1\"\n\"'=\"\"a\"\",1\"\nplain\n\"\"\n";
+    let expected = "value\n'=1+1\n+49 30\n'-2+3\n@x\n\"'\t=1\"\n\"' =1\"\n\"a;=1\"\n\"'=\"\"a\"\",1\"\nplain\n\"\"\n";
     assert_eq!(as_csv(texts), expected);
     let price: keystead_connectors::Decimal = "-4.95".parse().unwrap();
     assert_eq!(as_csv([(-1, -1.5e-9, price, i128::MIN)]), format!("1,2,3,4\n-1,-1.5e-9,-4.95,{}\n", i128::MIN));

@@ -4,8 +4,8 @@ use super::record::{Record, Split};
 use super::*;
 use proptest::prelude::*;
 
-const SPARING: Style = Style { quoting: Quoting::Sparing, guard: Guard::Formulas };
-const PORTABLE: Style = Style { quoting: Quoting::Portable, guard: Guard::Formulas };
+const SPARING: Style = Style { quoting: Quoting::Sparing, guard: Guard::Reversible };
+const PORTABLE: Style = Style { quoting: Quoting::Portable, guard: Guard::Reversible };
 const ALWAYS: Style = Style { quoting: Quoting::Always, guard: Guard::Reversible };
 const ESCAPING: Dialect = Dialect { escape: Some(b'\\'), ..Dialect::STANDARD };
 const PADDED: Dialect = Dialect { padded: true, ..Dialect::STANDARD };
@@ -86,16 +86,26 @@ fn each_style_quotes_and_guards_its_own_cells() {
         ("a|b", ["a|b", "\"a|b\"", "\"a|b\""]),
         ("#a", ["\"#a\"", "#a", "\"#a\""]),
         ("=1", ["'=1", "'=1", "\"'=1\""]),
-        (" @x", ["' @x", "\"' @x\"", "\"' @x\""]),
+        (" @x()", ["' @x()", "\"' @x()\"", "\"' @x()\""]),
         ("\u{ff1d}1", ["'\u{ff1d}1", "'\u{ff1d}1", "\"'\u{ff1d}1\""]),
-        ("'=1", ["'=1", "'=1", "\"''=1\""]),
+        ("'=1", ["''=1", "''=1", "\"''=1\""]),
         ("-4.95", ["-4.95", "-4.95", "\"-4.95\""]),
-        ("-1e5", ["'-1e5", "'-1e5", "\"-1e5\""]),
+        ("-1e5", ["-1e5", "-1e5", "\"-1e5\""]),
     ];
     for (text, expected) in table {
         assert_eq!([SPARING, PORTABLE, ALWAYS].map(|style| style.cell(text)), expected);
     }
     assert_eq!(Style { guard: Guard::Off, ..SPARING }.cell("=a;b"), "=a;b");
+}
+
+#[test]
+fn only_what_a_spreadsheet_would_run_is_a_formula() {
+    for text in ["=A1", "\t=1", "-2+3", "-A1", "+$B$2", "@SUM(A1)", "+LOG10 (1)", "-cmd|' /C calc'!A0", "+Sheet!A1"] {
+        assert!(is_formula(text), "{text}");
+    }
+    for text in ["+49 30 1234", "+1 (555) 123-4567", "@ann", "@bo1 thanks!", "-", "- milk", "-1e+5", "-' means none"] {
+        assert!(!is_formula(text), "{text}");
+    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Writes cells: quotes those that need it, and keeps spreadsheets from evaluating text.
 
 use super::{DELIMITERS, Dialect};
-use crate::values::number;
 
 /// Which cells get quotes, besides those that the dialect could not read otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,22 +19,13 @@ pub enum Quoting {
 pub enum Guard {
     /// None.
     Off,
-    /// Text for which [`is_formula`] holds.
-    Formulas,
-    /// Formulas, also after apostrophes, so that [`Guard::remove`] can undo it. Numbers may have an exponent.
+    /// Text for which [`is_formula`] holds, also after apostrophes, so that [`Guard::remove`] can undo it.
     Reversible,
 }
 
 impl Guard {
     fn applies_to(self, text: &str) -> bool {
-        match self {
-            Guard::Off => false,
-            Guard::Formulas => is_formula(text),
-            Guard::Reversible => {
-                let text = text.trim_start_matches('\'');
-                starts_like_formula(text) && (text.starts_with('+') || !text.parse().is_ok_and(f64::is_finite))
-            }
-        }
+        self == Guard::Reversible && is_formula(text.trim_start_matches('\''))
     }
 
     /// As [`Guard::remove`], for bytes that need not be UTF-8.
@@ -53,14 +43,34 @@ impl Guard {
     }
 }
 
-/// Whether a spreadsheet would evaluate a cell with this text. A leading apostrophe prevents that.
+/// Whether a spreadsheet would run a cell with this text. A leading apostrophe prevents that. A sign or `@` alone
+/// does not make a formula: it also starts numbers, phone numbers, handles and the items of lists.
 pub fn is_formula(text: &str) -> bool {
-    starts_like_formula(text) && !number::is_plain(text)
+    let mut characters = text.trim_start().chars();
+    let (first, rest) = (characters.next(), characters.as_str());
+    match first {
+        Some('=' | '\u{ff1d}') => true,
+        Some('+' | '-' | '\u{ff0b}' | '\u{ff0d}') => calls_or_links(rest) || calculates(rest),
+        Some('@' | '\u{ff20}') => calls_or_links(rest),
+        _ => false,
+    }
 }
 
-fn starts_like_formula(text: &str) -> bool {
-    text.starts_with(['\t', '\r', '\n'])
-        || text.trim_start().starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'])
+/// Whether it may call a function, as `SUM(` does, start a program, as `cmd|` does, or name another sheet or file.
+fn calls_or_links(text: &str) -> bool {
+    let calls = text.rsplit_once(['(', '\u{ff08}']).is_some_and(|(before, _)| before.contains(char::is_alphabetic));
+    let names_sheet =
+        text.split('!').skip(1).any(|after| after.starts_with(|it: char| it.is_alphanumeric() || it == '$'));
+    calls || names_sheet || text.contains(['|', '[', '\\']) || text.contains("'#")
+}
+
+/// Whether what follows a sign has an operator that no phone number has, or starts with a cell such as `A1`.
+fn calculates(text: &str) -> bool {
+    let column = text.trim_start_matches(['$', '(', '+', '-']);
+    let row = column.trim_start_matches(|it: char| it.is_ascii_alphabetic());
+    let is_cell = (1..=3).contains(&(column.len() - row.len()))
+        && row.trim_start_matches('$').starts_with(|it: char| it.is_ascii_digit());
+    is_cell || (text.contains(['+', '*', '^', '&', '=', '<', '>']) && text.parse::<f64>().is_err())
 }
 
 /// A cell has a delimiter or a line break, and the dialect has neither quotes nor escapes.

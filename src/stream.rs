@@ -24,5 +24,4 @@ pub(crate) use keystead_runtime::{Kinds, SavepointSettings, builtin, cancel_warn
 /// The rules for text that the file connectors apply, for formats that are implemented elsewhere.
 pub mod text {
     pub use keystead_formats::csv::is_formula;
-    pub use keystead_formats::values::text::from_windows_1252;
 }

@@ -105,7 +105,7 @@ impl FileOptions {
     }
 
     /// How values are read, before a column's first rows have been seen.
-    pub(crate) fn rules(&self, known_encoding: bool) -> Result<Rules> {
+    pub(crate) fn rules(&self) -> Result<Rules> {
         Ok(Rules {
             decimal: self.decimal,
             date_order: self.date_order,
@@ -113,7 +113,6 @@ impl FileOptions {
             offset_seconds: self.offset_seconds()?,
             time_unit: self.time_unit,
             nulls: self.nulls.clone(),
-            known_encoding,
             ..Rules::default()
         })
     }

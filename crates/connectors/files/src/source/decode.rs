@@ -1,6 +1,6 @@
 //! Turns a file's bytes into ASCII-compatible text: decompresses gzip and converts other encodings to UTF-8.
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
@@ -23,8 +23,8 @@ const OTHER_FORMATS: [(&[u8], &str); 8] = [
     (b"\0\0\xFE\xFF", "in UTF-32"),
 ];
 
-/// The text without its byte order mark, and whether its encoding is known.
-pub(super) fn text_of(mut bytes: Bytes, named: Option<&'static Encoding>) -> io::Result<(Bytes, bool)> {
+/// The text without its byte order mark.
+pub(super) fn text_of(mut bytes: Bytes, named: Option<&'static Encoding>) -> io::Result<Bytes> {
     let mut head = take_head(&mut bytes)?;
     if head.starts_with(&GZIP) {
         bytes = Box::new(MultiGzDecoder::new(Cursor::new(head).chain(bytes)));
@@ -34,15 +34,20 @@ pub(super) fn text_of(mut bytes: Bytes, named: Option<&'static Encoding>) -> io:
         return Err(io::Error::new(io::ErrorKind::Unsupported, format!("it is {format}")));
     }
     let marked = Encoding::for_bom(&head);
-    let encoding = marked.map(|(encoding, _)| encoding).or(named).or_else(|| unmarked_utf16(&head));
+    let encoding = marked.map(|(encoding, _)| encoding).or(named);
+    if encoding.is_none() && looks_like_utf16(&head) {
+        let cause = "it looks like UTF-16 without a byte order mark, which the option `encoding` \
+            ('source.encoding' in SQL) must name as utf-16le or utf-16be";
+        return Err(io::Error::new(io::ErrorKind::Unsupported, cause));
+    }
     head.drain(..marked.map_or(0, |(_, length)| length));
     let bytes: Bytes = Box::new(Cursor::new(head).chain(bytes));
     Ok(match encoding {
         Some(encoding) if encoding != UTF_8 => {
             let decoder = Some(encoding.new_decoder_without_bom_handling());
-            (Box::new(Transcoder { input: BufReader::new(bytes), decoder, output: Cursor::default() }), true)
+            Box::new(Transcoder { input: BufReader::new(bytes), decoder, output: Cursor::default() })
         }
-        _ => (bytes, encoding.is_some()),
+        _ => bytes,
     })
 }
 
@@ -52,12 +57,12 @@ fn take_head(bytes: &mut Bytes) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// In UTF-16 every digit, delimiter and line break has a zero byte, always on the same side.
-fn unmarked_utf16(head: &[u8]) -> Option<&'static Encoding> {
+/// In UTF-16 every digit, delimiter and line break has a zero byte, always on the same side. That would pass as UTF-8.
+fn looks_like_utf16(head: &[u8]) -> bool {
     let zeros = |side: usize| head.as_chunks::<2>().0.iter().filter(|unit| unit[side] == 0).count();
     let dominates = |many: usize, few: usize| many >= 2 && many > 4 * few && many * 16 >= head.len();
     let (first, second) = (zeros(0), zeros(1));
-    dominates(second, first).then_some(UTF_16LE).or(dominates(first, second).then_some(UTF_16BE))
+    dominates(second, first) || dominates(first, second)
 }
 
 struct Transcoder {

@@ -21,7 +21,6 @@ pub(super) struct Input {
     opened: Stamp,
     pub(super) ending: Ending,
     text: Bytes,
-    pub(super) known_encoding: bool,
     buffer: Vec<u8>,
     start: usize,
     at_end: bool,
@@ -71,14 +70,13 @@ impl Input {
         let opened = file.first_stamp()?;
         let ending = ending(&mut file, opened.size)?;
         let file = Arc::new(Shared { file: Mutex::new(file), read: AtomicU64::new(0) });
-        let (text, known_encoding) = decode::text_of(Box::new(Counted(file.clone())), encoding)?;
+        let text = decode::text_of(Box::new(Counted(file.clone())), encoding)?;
         let (buffer, digest) = (Vec::new(), Xxh3::new());
         Ok(Input {
             file,
             opened,
             ending,
             text,
-            known_encoding,
             buffer,
             digest,
             start: 0,

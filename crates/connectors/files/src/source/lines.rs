@@ -29,7 +29,7 @@ pub(super) fn next<T>(
 }
 
 pub(super) fn plain<T: DeserializeOwned>(line: &[u8], rules: &Rules) -> Item<T> {
-    let event = text::decode(line, rules.known_encoding).and_then(|text| T::deserialize(text.into_deserializer()));
+    let event = text::decode(line).and_then(|text| T::deserialize(text.into_deserializer()));
     event.map_or_else(|problem| Item::bad(problem, line), Item::Event)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn json<T: DeserializeOwned>(line: &[u8], row: u64, options: &FileOpt
     if line.trim_ascii().is_empty() {
         return Item::Skipped;
     }
-    let mut value = match text::decode(line, rules.known_encoding).map(|text| serde_json::from_str::<Value>(&text)) {
+    let mut value = match text::decode(line).map(serde_json::from_str::<Value>) {
         Ok(Ok(value)) => value,
         Ok(Err(error)) => return not_json(&error, line),
         Err(problem) => return Item::bad(problem, line),

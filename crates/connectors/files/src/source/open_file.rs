@@ -30,7 +30,7 @@ impl OpenFile {
     /// Opens a file at a mark. The text before the mark must be what it was; the rest may have been corrected.
     pub(super) fn open(path: PathBuf, mark: Mark, fields: &[&str], queue: &Queue) -> Result<OpenFile> {
         let (mut input, options) = (queue.input(&path)?, &queue.options);
-        let rules = options.rules(input.known_encoding)?;
+        let rules = options.rules()?;
         let format = options.format.unwrap_or_else(|| format_by_name(&path));
         let parser = Parser::open(&mut input, format, fields, options, rules).map_err(|stop| stop.in_file(&path))?;
         let mut file = OpenFile { path, input, parser };

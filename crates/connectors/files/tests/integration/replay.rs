@@ -75,7 +75,8 @@ fn rows_that_straddle_buffers_are_whole_and_replay() {
     let names: Vec<String> = (0..300).map(|n| format!("é\r\n\"{}", "x".repeat(n * 7919 % 10_007))).collect();
     let rows: String = names.iter().map(|name| format!("\"{}\",1\r\n", name.replace('"', "\"\""))).collect();
     let text = format!("name,n\r\n{rows}");
-    for bytes in [gzip(text.as_bytes()), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+    for bytes in [gzip(text.as_bytes()), format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()]
+    {
         let folder = Folder::new();
         let files = Files::<Row>::csv(folder.write("in.csv", bytes)).row_number("row");
         assert!(events(&files).unwrap().iter().map(|row| &row.name).eq(&names));

@@ -43,11 +43,15 @@ fn every_layout_in_every_encoding_gives_the_same_events() {
 }
 
 #[test]
-fn windows_1252_may_first_show_after_megabytes() {
-    let mut bytes = format!("name\n{}", format!("{}\n", "x".repeat(999)).repeat(2500)).into_bytes();
-    bytes.extend(b"caf\xE9 \x80\n");
-    let names = csv::<(String,)>(bytes).unwrap();
-    assert_eq!((names.len(), names[2500].0.as_str()), (2501, "café €"));
+fn no_encoding_is_guessed() {
+    let utf16: Vec<u8> = "name\ncafé\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (bytes, label) in [(b"name\ncaf\xE9\n".to_vec(), "windows-1252"), (utf16, "utf-16le")] {
+        let folder = Folder::new();
+        let files = Files::<(String,)>::csv(folder.write("in.csv", bytes));
+        assert_says(&events(&files).unwrap_err(), &["`encoding`"]);
+        assert_eq!(events(&files.encoding(label)), Ok(vec![("café".to_owned(),)]));
+    }
+    assert_says(&csv::<BTreeMap<String, String>>(b"caf\xE9,b\n1,2\n").unwrap_err(), &["`encoding`"]);
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// The text in every encoding and with every line break that is detected. It must fit Windows-1252.
+/// The text in every encoding and with every line break that is detected.
 pub fn encodings(text: &str) -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     for line_break in ["\n", "\r\n", "\r"] {
@@ -59,9 +59,6 @@ pub fn encodings(text: &str) -> Vec<(String, Vec<u8>)> {
         let forms = [
             ("utf-8", text.clone().into_bytes()),
             ("utf-8 with BOM", marked.clone().into_bytes()),
-            ("windows-1252", encoding_rs::WINDOWS_1252.encode(&text).0.into_owned()),
-            ("utf-16le", utf16(&text, u16::to_le_bytes)),
-            ("utf-16be", utf16(&text, u16::to_be_bytes)),
             ("utf-16le with BOM", utf16(&marked, u16::to_le_bytes)),
             ("utf-16be with BOM", utf16(&marked, u16::to_be_bytes)),
             ("gzip in two members", [gzip(first), gzip(second)].concat()),

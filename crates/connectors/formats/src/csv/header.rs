@@ -98,7 +98,7 @@ pub fn match_first_row(text: &[u8], dialect: Dialect, detects_delimiter: bool, c
             let rest = Some(&text[start..]).filter(|rest| !rest.is_empty())?;
             let length = splitter.split(rest, true)?;
             start += length;
-            let name = |cell| text::decode(&splitter.text(rest, cell), false).map(|name| name.trim().to_owned());
+            let name = |cell| text::decode(&splitter.text(rest, cell)).map(|name| name.trim().to_owned());
             let mut names: Vec<String> = splitter.cells().iter().map(|cell| name(cell).unwrap_or_default()).collect();
             names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
             let is_padded = splitter.is_padded(rest, names.len());

@@ -14,15 +14,12 @@ pub(super) const DAY_MICROS: i64 = 86_400_000_000;
 /// The days from the year 1 to 1970, as chrono counts them.
 const EPOCH_DAYS: i32 = 719_163;
 
-/// Text in UTF-8, or in what looks like Windows-1252.
+/// Text, which must be UTF-8.
 #[inline]
 pub fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>> {
-    match str::from_utf8(bytes) {
-        Ok(text) => Ok(Cow::Borrowed(text)),
-        Err(_) => crate::values::text::from_windows_1252(bytes).ok_or_else(|| {
-            bad("the text is not UTF-8").with_remedy("convert it, or name a file's encoding in 'source.encoding'")
-        }),
-    }
+    str::from_utf8(bytes).map(Cow::Borrowed).map_err(|_| {
+        bad("the text is not UTF-8").with_remedy("convert it, or name a file's encoding in 'source.encoding'")
+    })
 }
 
 /// Reads a value of a type without elements. Unlike a cast, it does not drop the fraction of a number.

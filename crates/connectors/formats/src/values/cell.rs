@@ -2,7 +2,6 @@
 
 use super::{Problem, Rules, number, text, time};
 use serde::de::{Deserializer, IntoDeserializer, Visitor};
-use std::borrow::Cow;
 use std::str::FromStr;
 
 /// The name under which `keystead_stream::Timestamp` is serialized.
@@ -17,22 +16,22 @@ pub struct Cell<'a> {
 
 impl<'a> Cell<'a> {
     #[inline]
-    fn text(self) -> Result<Cow<'a, str>, Problem> {
-        text::decode(self.bytes, self.rules.known_encoding)
+    fn text(self) -> Result<&'a str, Problem> {
+        text::decode(self.bytes)
     }
 
     fn integer<N: FromStr + TryFrom<i128>>(self) -> Result<N, Problem> {
         let text = self.text()?;
         text.parse().or_else(|_| {
-            N::try_from(number::integer(&text, self.rules)?)
-                .map_err(|_| Problem::about(&text, &format!("is out of range for {}", std::any::type_name::<N>())))
+            N::try_from(number::integer(text, self.rules)?)
+                .map_err(|_| Problem::about(text, &format!("is out of range for {}", std::any::type_name::<N>())))
         })
     }
 
     fn float<N: FromStr + Copy + Into<f64>>(self) -> Result<N, Problem> {
         let text = self.text()?;
-        let value = number::canonical(&text, self.rules)?.parse::<N>().ok();
-        value.filter(|value| (*value).into().is_finite()).ok_or_else(|| Problem::about(&text, "is out of range"))
+        let value = number::canonical(text, self.rules)?.parse::<N>().ok();
+        value.filter(|value| (*value).into().is_finite()).ok_or_else(|| Problem::about(text, "is out of range"))
     }
 }
 
@@ -62,7 +61,7 @@ impl<'de> Deserializer<'de> for Cell<'_> {
         let is_float = |float: &f64| float.to_string() == text.trim_end_matches('0').trim_end_matches('.');
         match text.parse::<f64>().ok().filter(|float| text.contains('.') && is_float(float)) {
             Some(_) => visitor.visit_f64(self.float()?),
-            None => visitor.visit_str(&text),
+            None => visitor.visit_str(text),
         }
     }
 
@@ -76,11 +75,11 @@ impl<'de> Deserializer<'de> for Cell<'_> {
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
         let text = self.text()?;
-        visitor.visit_bool(boolean(&text).ok_or_else(|| Problem::about(&text, "is neither true nor false"))?)
+        visitor.visit_bool(boolean(text).ok_or_else(|| Problem::about(text, "is neither true nor false"))?)
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
-        visitor.visit_str(&self.text()?)
+        visitor.visit_str(self.text()?)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
@@ -101,9 +100,9 @@ impl<'de> Deserializer<'de> for Cell<'_> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value, Problem> {
         match name {
-            TIMESTAMP => visitor.visit_newtype_struct(time::millis(&self.text()?, self.rules)?.into_deserializer()),
+            TIMESTAMP => visitor.visit_newtype_struct(time::millis(self.text()?, self.rules)?.into_deserializer()),
             keystead_connectors::decimal::SERDE_NAME => {
-                visitor.visit_str(&number::canonical(&self.text()?, self.rules)?)
+                visitor.visit_str(&number::canonical(self.text()?, self.rules)?)
             }
             _ => visitor.visit_newtype_struct(self),
         }
@@ -119,7 +118,7 @@ impl<'de> Deserializer<'de> for Cell<'_> {
         let mut similar = variants.iter().filter(|variant| variant.eq_ignore_ascii_case(text.trim()));
         let name = match (similar.next(), similar.next()) {
             (Some(variant), None) => *variant,
-            _ => &*text,
+            _ => text,
         };
         visitor.visit_enum(name.into_deserializer())
     }

@@ -27,8 +27,6 @@ pub struct Rules {
     /// The column's numbers are all in the range of a spreadsheet's day numbers.
     pub day_numbers: bool,
     pub nulls: Vec<String>,
-    /// The encoding is known, so bytes that are not UTF-8 are damage and not Windows-1252.
-    pub known_encoding: bool,
 }
 
 impl Rules {

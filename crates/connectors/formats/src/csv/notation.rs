@@ -11,27 +11,31 @@ use std::borrow::Cow;
 #[derive(Clone, Debug, Default)]
 pub struct Notation {
     rules: Rules,
-    has_point_groups: bool,
 }
 
 impl Notation {
     /// Those of the cells at these indexes. `sample` is the start of a file, and the rows begin at `first_row`.
-    pub fn settle(cells: &[usize], dialect: Dialect, sample: &[u8], first_row: usize) -> Vec<Notation> {
-        let mut notations = vec![Notation::default(); cells.len()];
+    pub fn settle(
+        cells: &[usize],
+        dialect: Dialect,
+        decimal: Option<DecimalMark>,
+        sample: &[u8],
+        first_row: usize,
+    ) -> Vec<Notation> {
+        let mut notations = vec![Notation { rules: Rules { decimal, ..Rules::default() } }; cells.len()];
         let columns = cells.iter().copied().zip(notations.iter_mut().map(|notation| &mut notation.rules)).collect();
-        let shown = settle(columns, &mut Record::new(dialect), (&sample[first_row..], sample.len() <= ROW_BYTES));
-        notations.iter_mut().zip(shown).for_each(|(notation, shown)| notation.has_point_groups = shown);
+        settle(columns, &mut Record::new(dialect), (&sample[first_row..], sample.len() <= ROW_BYTES));
         notations
     }
 
-    /// The decimal mark that the column has shown.
+    /// The decimal mark that was given, or that the column has shown.
     pub fn mark(&self) -> Option<DecimalMark> {
         self.rules.decimal
     }
 
-    /// Whether the column has a value such as `1.234`, which is whole only if its point stands between thousands.
-    pub fn has_point_groups(&self) -> bool {
-        self.has_point_groups
+    /// Whether the file is of a kind in which the point of `1.234` may stand between thousands.
+    pub fn doubts_points(&self) -> bool {
+        self.rules.doubt_points
     }
 
     /// Whether a text is a number both with a decimal point and with a point between thousands.
@@ -86,10 +90,8 @@ impl<T: Copy + PartialEq> Vote<T> {
     }
 }
 
-/// Completes the rules from the rows in `sample`: one `4,95` or `31/01/2024` settles its column. Returns each
-/// column's [`Notation::has_point_groups`].
-pub fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sample: (&[u8], bool)) -> Vec<bool> {
-    let mut point_groups = vec![false; columns.len()];
+/// Completes the rules from the rows in `sample`: one `4,95` or `31/01/2024` settles its column.
+pub fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sample: (&[u8], bool)) {
     let mut votes = vec![(Vote::None, Vote::None, Vote::None); columns.len()];
     let mut at = 0;
     for _ in 0..SAMPLE_ROWS {
@@ -98,7 +100,6 @@ pub fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sample: (&
         }
         for (column, (mark, order, day_numbers)) in votes.iter_mut().enumerate() {
             let cell = text::lossy(record.cell(columns[column].0));
-            point_groups[column] |= Notation::has_two_readings(cell.as_bytes()) && !cell.ends_with("000");
             mark.add(number::mark_shown(&cell));
             order.add(time::order_shown(&cell));
             let whole = cell.split(['.', ',']).next().and_then(|whole| whole.parse::<u32>().ok());
@@ -114,5 +115,4 @@ pub fn settle(columns: Vec<(usize, &mut Rules)>, record: &mut Record, sample: (&
         rules.date_order = rules.date_order.or(order.result());
         rules.day_numbers = day_numbers.result() == Some(true);
     }
-    point_groups
 }

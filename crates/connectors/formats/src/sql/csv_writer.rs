@@ -2,6 +2,7 @@
 
 use super::csv::Dialect;
 use super::{Field, in_column, scalar};
+use crate::DecimalMark;
 use crate::csv::Unwritable;
 use keystead_sql_types::data::{SqlType, Value};
 use keystead_stream::{Error, Result};
@@ -12,8 +13,11 @@ pub(super) fn write_row(out: &mut Vec<u8>, row: &[Value], fields: &[Field], dial
     for (at, Field { column, slot }) in fields.iter().enumerate() {
         out.extend((at > 0).then_some(dialect.syntax.delimiter));
         let (start, value) = (out.len(), slot.map_or(&Value::Null, |slot| &row[slot]));
-        write_value(out, value, &column.ty, dialect)
-            .and_then(|()| close_cell(out, start, matches!(value, Value::Text(_) | Value::List(_)), dialect))
+        write_value(out, value, &column.ty, dialect).map_err(|error| in_column(error, &column.name))?;
+        if dialect.decimal == Some(DecimalMark::Comma) && column.ty.is_numeric() && !value.is_null() {
+            out[start..].iter_mut().filter(|byte| **byte == b'.').for_each(|byte| *byte = b',');
+        }
+        close_cell(out, start, matches!(value, Value::Text(_) | Value::List(_)), dialect)
             .map_err(|error| in_column(error, &column.name))?;
     }
     dialect.syntax.close_record(out, first);

@@ -18,24 +18,24 @@ pub(super) struct Written {
 pub(super) fn settle(
     types: &[Option<&SqlType>],
     dialect: Dialect,
+    decimal: Option<DecimalMark>,
     sample: &[u8],
     first_row: usize,
 ) -> Vec<Option<Written>> {
     let applies =
         |ty: &SqlType| ty.is_numeric() || matches!(ty, SqlType::Timestamp(_) | SqlType::Date | SqlType::Boolean);
     let cells: Vec<usize> = (0..types.len()).filter(|at| types[*at].is_some_and(applies)).collect();
-    let notations = Notation::settle(&cells, dialect, sample, first_row);
+    let notations = Notation::settle(&cells, dialect, decimal, sample, first_row);
     let shows = |mark| notations.iter().any(|notation| notation.mark() == Some(mark));
     let (has_commas, has_points) = (shows(DecimalMark::Comma), shows(DecimalMark::Point));
     let mut all = vec![None; types.len()];
     for (at, notation) in cells.into_iter().zip(notations) {
-        // A point is a decimal point, as in Flink, unless the column or else the file shows otherwise.
-        let doubts = |ty: &SqlType| match notation.mark() {
+        let doubts = match notation.mark() {
             Some(mark) => mark == DecimalMark::Comma,
-            None if has_points => false,
-            None => has_commas || (ty.is_integer() && notation.has_point_groups()),
+            // The other columns settle it if they agree on the point.
+            None => notation.doubts_points() && (has_commas || !has_points),
         };
-        let doubts_points = types[at].is_some_and(|ty| ty.is_numeric() && doubts(ty));
+        let doubts_points = doubts && types[at].is_some_and(|ty| ty.is_numeric());
         all[at] = Some(Written { notation, doubts_points });
     }
     all
@@ -70,7 +70,13 @@ impl Written {
             // Such text may be ambiguous, or have lost digits.
             Err(cause) if text.contains(|it: char| it.is_ascii_digit()) => {
                 let error = scalar::mismatch(bytes, ty);
-                Err(bad(format!("{}: {cause}", error.cause())).with_remedy(error.remedy()))
+                let remedy = if ty.is_numeric() && Notation::has_two_readings(text.trim().replace(',', ".").as_bytes())
+                {
+                    "set 'csv.decimal-mark' to 'point' or 'comma'"
+                } else {
+                    error.remedy()
+                };
+                Err(bad(format!("{}: {cause}", error.cause())).with_remedy(remedy))
             }
             _ => Err(scalar::mismatch(bytes, ty)),
         }

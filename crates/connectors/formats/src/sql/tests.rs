@@ -94,6 +94,15 @@ fn csv_files_keep_text_from_being_evaluated() {
     assert_eq!(encode(&table, &[text("=1+1"), text("a;@b"), Value::Int(-1)]), b"'=1+1,\"a;@b\",-1");
 }
 
+#[test]
+fn a_given_decimal_mark_is_written_and_read() {
+    let options = [("format", "csv"), ("csv.field-delimiter", ";"), ("csv.decimal-mark", "comma")];
+    let table = table(&[SqlType::Int, SqlType::Double], &options);
+    let row = vec![Value::Int(1_000), Value::Float(1.234)];
+    assert_eq!(encode(&table, &row), b"1000;1,234");
+    assert_eq!(decode(&table, &[b"1.000;1,234"]).0, [row]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

@@ -5,13 +5,14 @@ mod runs;
 use super::columns::{Builder, Columns};
 use super::notations::{self, Written};
 use super::{Field, bad, in_column, scalar};
+use crate::DecimalMark;
 use crate::csv::{self, Guard, Quoting, Splitter, Style};
 use keystead_connectors::sql::Table;
 use keystead_connectors::sql::options::printable;
 use keystead_sql_types::data::{SqlType, Value};
 use keystead_stream::{Error, Result};
 
-pub(super) const OPTIONS: [&str; 11] = [
+pub(super) const OPTIONS: [&str; 12] = [
     "field-delimiter",
     "quote-character",
     "disable-quote-character",
@@ -23,6 +24,7 @@ pub(super) const OPTIONS: [&str; 11] = [
     "header",
     "write-header",
     "escape-formulas",
+    "decimal-mark",
 ];
 
 #[derive(Clone)]
@@ -32,6 +34,7 @@ pub(super) struct Dialect {
     detects_delimiter: bool,
     pub(super) element_delimiter: u8,
     pub(super) null: Option<String>,
+    pub(super) decimal: Option<DecimalMark>,
     comments: bool,
     /// Whether files start with a header; `None` if that is detected.
     has_header: Option<bool>,
@@ -69,6 +72,9 @@ impl Dialect {
             detects_delimiter: delimiter.is_none(),
             element_delimiter: character("array-element-delimiter")?.unwrap_or(b';'),
             null: table.option(&format!("{prefix}null-literal")).map(str::to_owned),
+            decimal: table
+                .choice(&format!("{prefix}decimal-mark"), &["point", "comma"])?
+                .map(|mark| if mark == "comma" { DecimalMark::Comma } else { DecimalMark::Point }),
             comments: flag("allow-comments")?.unwrap_or(false),
             has_header: flag("header")?,
             writes_header: flag("write-header")?.or(flag("header")?).unwrap_or(false),
@@ -108,7 +114,7 @@ pub struct Decoder {
     fields: Vec<Field>,
     /// For each cell of a record, the index of its field.
     layout: Vec<Option<usize>>,
-    /// For each cell of the current file. Messages have none.
+    /// For each cell of the current file. Messages have none, unless the decimal mark is given.
     notations: Vec<Option<Written>>,
     lenient: bool,
     /// Has the delimiter of the current file.
@@ -128,12 +134,14 @@ pub struct Decoder {
 
 impl Decoder {
     pub(super) fn new(dialect: Dialect, fields: &[Field], lenient: bool) -> Decoder {
+        let types: Vec<_> = fields.iter().map(|field| Some(&field.column.ty)).collect();
+        let notations = dialect.decimal.map(|mark| notations::settle(&types, dialect.syntax, Some(mark), &[], 0));
         Decoder {
             splitter: Splitter::new(dialect.syntax),
             dialect,
             fields: fields.to_vec(),
             layout: (0..fields.len()).map(Some).collect(),
-            notations: Vec::new(),
+            notations: notations.unwrap_or_default(),
             lenient,
             is_split: false,
             is_padded: false,
@@ -163,9 +171,9 @@ impl Decoder {
     pub fn begin_file(&mut self, text: &[u8], is_resumed: bool) -> Result<usize> {
         let first_row = self.read_header(text, is_resumed)?;
         // With ignored errors, any other notation is NULL, as in Flink.
-        if !self.lenient {
+        if !self.lenient || self.dialect.decimal.is_some() {
             let types: Vec<_> = self.layout.iter().map(|field| Some(&self.fields[(*field)?].column.ty)).collect();
-            self.notations = notations::settle(&types, self.splitter.dialect(), text, first_row);
+            self.notations = notations::settle(&types, self.splitter.dialect(), self.dialect.decimal, text, first_row);
         }
         Ok(first_row)
     }

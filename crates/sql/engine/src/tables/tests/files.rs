@@ -219,8 +219,7 @@ fn numbers_and_times_are_read_in_the_notation_of_their_column() {
     };
     let rows = read("1.0E+01;1.234;01/02/2024;yes\n1 200;4,95;31/01/2024;N").unwrap();
     assert_eq!(rows, ["10|1234.000|2024-02-01|TRUE", "1200|4.950|2024-01-31|FALSE"]);
-    assert_eq!(read("1;1.234;;").unwrap(), ["1|1.234|NULL|NULL"]);
-    for row in ["1.000;4,95;;", "1.000;;;\n1.234;;;", "1;1,234;;", "1;;01/02/2024;"] {
+    for row in ["1;1.234;;", "1.000;4,95;;", "1.000;;;\n1.234;;;", "1;1,234;;", "1;;01/02/2024;"] {
         assert!(read(row).unwrap_err().cause().contains("ambiguous"), "{row}");
     }
 }
@@ -249,12 +248,14 @@ fn read_csv(columns: &str, text: &str, options: &str, select: &str) -> keystead_
 }
 
 #[test]
-fn a_point_is_a_decimal_point_unless_the_file_shows_otherwise() {
-    let read = |rows: &str, select| {
-        read_csv("n INT, x DOUBLE, y DOUBLE", &format!("n;x;y\n{rows}"), "", select).unwrap().join(" ")
-    };
-    assert_eq!(read("1.000;;\n25.000;;", "n"), "1 25");
-    assert_eq!(read("1.000;1.5;4,95", "n"), "1");
+fn a_point_between_semicolons_is_settled_by_the_file_or_the_option() {
+    let read = |rows: &str, options| read_csv("n INT, x DOUBLE, y DOUBLE", &format!("n;x;y\n{rows}"), options, "n");
+    for rows in ["1.000;;\n250;;", "1.000;1.5;4,95"] {
+        assert!(read(rows, "").unwrap_err().remedy().contains("'csv.decimal-mark'"), "{rows}");
+    }
+    assert_eq!(read("1.000;1.5;", "").unwrap(), ["1"]);
+    assert_eq!(read("1.000;;", ", 'csv.decimal-mark' = 'point'").unwrap(), ["1"]);
+    assert_eq!(read("1.000;;", ", 'csv.decimal-mark' = 'comma'").unwrap(), ["1000"]);
     // It is too long to be reopened after every row.
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("in.csv"), format!("n;x;y\n{}1;0.125;", ";4,95;\n".repeat(1_000))).unwrap();

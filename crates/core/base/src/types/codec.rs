@@ -1,9 +1,10 @@
 //! Encodes and decodes the values of typed maps, and rewrites values that another program version wrote.
 //!
-//! A rewrite preserves unknown fields at any depth of nested maps. List elements cannot be matched up, so a list is
-//! written as the program has it.
+//! A rewrite preserves unknown fields and untouched numbers at any depth, or fails.
 
-use super::tree::{Path, Tree};
+mod merge;
+
+use super::tree::Tree;
 use crate::types::ValueCodec;
 use bytes::Bytes;
 use serde::Serialize;
@@ -29,7 +30,7 @@ pub trait Codec<V>: Send + Sync + 'static {
     /// Encodes a replacement for `before`, preserving the fields that `V` does not know.
     ///
     /// # Errors
-    /// As for `encode` and `decode`.
+    /// As for `encode` and `decode`, or the reason that those fields cannot be preserved.
     fn rewrite(value: &V, _before: &Bytes) -> Result<Bytes, String> {
         Self::encode(value)
     }
@@ -84,7 +85,7 @@ impl<V: Serialize + DeserializeOwned> Codec<V> for Json {
     }
 
     fn rewrite(value: &V, before: &Bytes) -> Result<Bytes, String> {
-        let from = |data: &[u8]| serde_json::from_slice(data).map_err(|error| error.to_string());
+        let from = |data: &[u8]| Tree::from_json(data).map_err(|error| error.to_string());
         rewrite::<V, Self>(value, before, from, to_json)
     }
 }
@@ -146,28 +147,19 @@ fn rewrite<V, C: Codec<V>>(
     to: impl Fn(&Tree) -> Result<Vec<u8>, String>,
 ) -> Result<Bytes, String> {
     let plain = C::encode(value)?;
-    let old = from(before)?;
     let known = C::encode(&C::decode(before)?)?;
-    let mut missing = old.missing_in(&from(&known)?);
-    if missing.is_empty() {
+    if known == *before {
         return Ok(plain);
     }
-    // A known field can also be missing, if `V` writes it under another name or skips it. A field is unknown only if
-    // removing it does not change the decoded value.
-    let unknown = |gone: &[(Path, Tree)]| {
-        let mut without = old.clone();
-        gone.iter().for_each(|(path, _)| without.remove(path));
-        let again = to(&without).and_then(|data| C::encode(&C::decode(&data.into())?));
-        again.is_ok_and(|again| again == known)
-    };
-    if !unknown(&missing) {
-        missing.retain(|field| unknown(std::slice::from_ref(field)));
+    let reread = |tree: &Tree| -> Result<Tree, String> { from(&C::encode(&C::decode(&Bytes::from(to(tree)?))?)?) };
+    let new = from(&plain)?;
+    let merged = merge::merge(&from(before)?, &from(&known)?, &new, &reread)?;
+    if merged == new {
+        return Ok(plain);
     }
-    let mut new = from(&plain)?;
-    for (path, value) in missing {
-        new.add(&path, value);
-    }
-    to(&new).map(Bytes::from)
+    let data = Bytes::from(to(&merged)?);
+    C::decode(&data).map_err(|why| format!("the change conflicts with the stored fields: {why}"))?;
+    Ok(data)
 }
 
 #[cfg(test)]
@@ -178,6 +170,8 @@ mod tests {
     use super::*;
     use serde::Deserialize;
     use serde_json::json;
+    use std::collections::{BTreeSet, HashMap};
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Address {
@@ -249,5 +243,96 @@ mod tests {
         let person = Person { name: "A".into(), address: Address { town: "B".into() }, mobile: None };
         let before = <Msgpack as Codec<Person>>::encode(&person).expect("encodes");
         assert_eq!(<Msgpack as Codec<Person>>::rewrite(&person, &before).expect("rewrites"), before);
+    }
+
+    /// Changes a stored value as a `V`, and checks that both codecs agree.
+    fn updated<V: Serialize + DeserializeOwned>(
+        stored: &serde_json::Value,
+        change: impl Fn(&mut V),
+    ) -> Result<serde_json::Value, String> {
+        fn with<V, C: Codec<V> + Codec<serde_json::Value>>(
+            stored: &serde_json::Value,
+            change: &dyn Fn(&mut V),
+        ) -> Result<serde_json::Value, String> {
+            let before = <C as Codec<serde_json::Value>>::encode(stored)?;
+            let mut value = <C as Codec<V>>::decode(&before)?;
+            change(&mut value);
+            <C as Codec<serde_json::Value>>::decode(&<C as Codec<V>>::rewrite(&value, &before)?)
+        }
+        let now = with::<V, Json>(stored, &change);
+        assert_eq!(now, with::<V, Msgpack>(stored, &change));
+        now
+    }
+
+    #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    struct Line {
+        sku: u32,
+    }
+
+    #[test]
+    fn unknown_fields_survive_beside_a_hash_map() {
+        #[derive(Serialize, Deserialize)]
+        struct Shelf {
+            counts: u32,
+            bins: HashMap<String, u32>,
+        }
+        let bins: HashMap<String, u32> = (0..20).map(|bin| (bin.to_string(), bin)).collect();
+        let now = updated::<Shelf>(&json!({"counts": 0, "bins": bins, "cents": 9}), |shelf| shelf.counts = 1);
+        assert_eq!(now, Ok(json!({"counts": 1, "bins": bins, "cents": 9})));
+    }
+
+    #[test]
+    fn unknown_fields_follow_their_elements() {
+        let (a, b) = (json!({"sku": 1, "serial": "a"}), json!({"sku": 2, "serial": "b"}));
+        let stored = json!([a, b]);
+        assert_eq!(updated::<Vec<Line>>(&stored, |lines| lines.reverse()), Ok(json!([b, a])));
+        assert_eq!(updated::<Vec<Line>>(&stored, |lines| lines.retain(|line| line.sku == 2)), Ok(json!([b])));
+        assert_eq!(updated::<Vec<Line>>(&stored, |lines| lines.push(Line { sku: 1 })), Ok(json!([a, b, {"sku": 1}])));
+        assert_eq!(updated::<BTreeSet<Line>>(&json!([b, a]), |_| ()), Ok(json!([b, a])));
+    }
+
+    #[test]
+    fn a_change_that_leaves_unknown_fields_in_doubt_is_refused() {
+        let twins = json!([{"sku": 1, "serial": "a"}, {"sku": 1, "serial": "b"}]);
+        updated::<Vec<Line>>(&twins, |lines| lines.truncate(1)).expect_err("either may be gone");
+        let stored = json!([{"sku": 2, "serial": "a"}, {"sku": 1}]);
+        updated::<Vec<Line>>(&stored, |lines| lines[0].sku = 3).expect_err("edited or replaced");
+        updated::<BTreeSet<Line>>(&stored, |lines| lines.retain(|line| line.sku == 1)).expect_err("reordered");
+        let now = updated::<Vec<Line>>(&stored, |lines| lines[1].sku = 3);
+        assert_eq!(now, Ok(json!([{"sku": 2, "serial": "a"}, {"sku": 3}])));
+    }
+
+    #[test]
+    fn untouched_json_numbers_keep_their_digits() {
+        #[derive(Serialize, Deserialize)]
+        struct Stock {
+            held: u32,
+            price: f64,
+        }
+        let text = |held: u32| format!(r#"{{"held":{held},"price":1234567890123456.78,"id":{}}}"#, u128::MAX);
+        let before = Bytes::from(text(0));
+        let stock = <Json as Codec<Stock>>::decode(&before).expect("decodes");
+        let now = <Json as Codec<Stock>>::rewrite(&Stock { held: 1, ..stock }, &before);
+        assert_eq!(now, Ok(Bytes::from(text(1))));
+    }
+
+    #[test]
+    fn a_longer_list_is_not_decoded_more_often() {
+        static DECODED: AtomicUsize = AtomicUsize::new(0);
+        fn count() -> usize {
+            DECODED.fetch_add(1, Ordering::Relaxed)
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Book {
+            people: Vec<Person>,
+            #[serde(skip, default = "count")]
+            _decoded: usize,
+        }
+        let decodings = |length: usize| {
+            let now = updated::<Book>(&json!({"people": vec![later(); length]}), |_| ()).expect("rewritten");
+            assert_eq!(now["people"][length - 1]["age"], 40);
+            DECODED.swap(0, Ordering::Relaxed)
+        };
+        assert_eq!(decodings(2), decodings(50));
     }
 }

@@ -44,7 +44,10 @@ impl Schema {
     /// # Errors
     /// `ValueMismatch`, without a location.
     pub fn rewritten<V>(self, before: &Value, data: std::result::Result<Bytes, String>) -> Result<Value> {
-        let data = data.map_err(|why| self.unreadable::<V>(&why, "cannot be rewritten", before.schema))?;
+        let data = data.map_err(|why| {
+            self.unreadable::<V>(&why, "cannot be rewritten", before.schema)
+                .remedy("update it with a type that has all of its fields, or replace the whole value with a put")
+        })?;
         Ok(Value { codec: before.codec, schema: self.writes.max(before.schema), data })
     }
 

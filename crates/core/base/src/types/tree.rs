@@ -1,74 +1,97 @@
 //! A dynamically typed MessagePack or JSON value, used to preserve the fields that a program does not know. It keeps
 //! field order and number types.
 
+use super::msgpack::MAX_DEPTH;
 use serde::de::{Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde::ser::{SerializeMap, SerializeSeq, Serializer};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use std::fmt;
 
 /// A value of any shape.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tree {
     Nil,
     Bool(bool),
     Signed(i64),
     Unsigned(u64),
-    Single(f32),
-    Double(f64),
+    /// The bits of an `f32`, so that trees have a total order.
+    Single(u32),
+    /// The bits of an `f64`.
+    Double(u64),
+    /// A JSON number as it was written, which no Rust type may hold exactly.
+    Number(String),
     Text(String),
     Binary(Vec<u8>),
     List(Vec<Tree>),
     Map(Vec<(Tree, Tree)>),
 }
 
-/// The keys from a value's root to one of its fields.
-pub(super) type Path = Vec<Tree>;
-
 impl Tree {
-    /// The fields of `self` that `known` lacks; only the root of each missing subtree.
-    pub(super) fn missing_in(&self, known: &Tree) -> Vec<(Path, Tree)> {
-        let mut missing = Vec::new();
-        self.collect_missing(known, &mut Vec::new(), &mut missing);
-        missing
+    /// Parses JSON that is nested at most [`MAX_DEPTH`] deep.
+    pub(super) fn from_json(data: &[u8]) -> serde_json::Result<Tree> {
+        let raw: &RawValue = serde_json::from_slice(data)?;
+        Tree::from_raw(raw, 0)
     }
 
-    fn collect_missing(&self, known: &Tree, at: &mut Path, missing: &mut Vec<(Path, Tree)>) {
-        let (Tree::Map(fields), Tree::Map(_)) = (self, known) else { return };
-        for (key, value) in fields {
-            at.push(key.clone());
-            match known.field(key) {
-                None => missing.push((at.clone(), value.clone())),
-                Some(known) => value.collect_missing(known, at, missing),
+    fn from_raw(raw: &RawValue, depth: usize) -> serde_json::Result<Tree> {
+        let text = raw.get();
+        match text.as_bytes().first() {
+            Some(b'[' | b'{') if depth >= MAX_DEPTH => {
+                Err(serde::de::Error::custom(format!("the value is nested more than {MAX_DEPTH} deep")))
             }
-            at.pop();
+            Some(b'[' | b'{') => {
+                serde_json::Deserializer::from_str(text).deserialize_any(JsonParts { depth: depth + 1 })
+            }
+            Some(b'-' | b'0'..=b'9') => Ok(Tree::Number(text.to_owned())),
+            _ => serde_json::from_str(text),
         }
     }
 
-    fn field(&self, key: &Tree) -> Option<&Tree> {
+    /// The value with its maps and lists sorted, for comparisons: a `HashMap` or `HashSet` is written in any order.
+    pub(super) fn sorted(&self) -> Tree {
         match self {
-            Tree::Map(fields) => fields.iter().find(|(name, _)| name == key).map(|(_, value)| value),
-            _ => None,
+            Tree::List(items) => {
+                let mut items: Vec<_> = items.iter().map(Tree::sorted).collect();
+                items.sort_unstable();
+                Tree::List(items)
+            }
+            Tree::Map(fields) => {
+                let mut fields: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), value.sorted())).collect();
+                fields.sort_unstable();
+                Tree::Map(fields)
+            }
+            scalar => scalar.clone(),
         }
     }
+}
 
-    /// Removes a field.
-    pub(super) fn remove(&mut self, path: &[Tree]) {
-        let (Tree::Map(fields), Some((key, rest))) = (self, path.split_first()) else { return };
-        match rest {
-            [] => fields.retain(|(name, _)| name != key),
-            rest => fields.iter_mut().filter(|(name, _)| name == key).for_each(|(_, value)| value.remove(rest)),
-        }
+/// Reads the parts of a JSON array or object as text, because serde would round their numbers.
+struct JsonParts {
+    depth: usize,
+}
+
+impl<'de> Visitor<'de> for JsonParts {
+    type Value = Tree;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array or an object")
     }
 
-    /// Adds a field, unless it exists or its parent is gone.
-    pub(super) fn add(&mut self, path: &[Tree], value: Tree) {
-        let (Tree::Map(fields), Some((key, rest))) = (self, path.split_first()) else { return };
-        let place = fields.iter_mut().find(|(name, _)| name == key);
-        match (place, rest) {
-            (None, []) => fields.push((key.clone(), value)),
-            (Some((_, inner)), rest) if !rest.is_empty() => inner.add(rest, value),
-            _ => {}
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Tree, A::Error> {
+        let mut list = Vec::new();
+        while let Some(item) = items.next_element::<&'de RawValue>()? {
+            list.push(Tree::from_raw(item, self.depth).map_err(A::Error::custom)?);
         }
+        Ok(Tree::List(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Tree, A::Error> {
+        let mut map = Vec::new();
+        while let Some((name, value)) = fields.next_entry::<String, &'de RawValue>()? {
+            map.push((Tree::Text(name), Tree::from_raw(value, self.depth).map_err(A::Error::custom)?));
+        }
+        Ok(Tree::Map(map))
     }
 }
 
@@ -79,8 +102,12 @@ impl Serialize for Tree {
             Tree::Bool(value) => out.serialize_bool(*value),
             Tree::Signed(value) => out.serialize_i64(*value),
             Tree::Unsigned(value) => out.serialize_u64(*value),
-            Tree::Single(value) => out.serialize_f32(*value),
-            Tree::Double(value) => out.serialize_f64(*value),
+            Tree::Single(bits) => out.serialize_f32(f32::from_bits(*bits)),
+            Tree::Double(bits) => out.serialize_f64(f64::from_bits(*bits)),
+            Tree::Number(text) => {
+                let raw: &RawValue = serde_json::from_str(text).map_err(<S::Error as serde::ser::Error>::custom)?;
+                raw.serialize(out)
+            }
             Tree::Text(value) => out.serialize_str(value),
             Tree::Binary(value) => out.serialize_bytes(value),
             Tree::List(items) => {
@@ -123,7 +150,8 @@ impl<'de> Visitor<'de> for AnyShape {
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<Tree, E> {
-        Ok(Tree::Signed(value))
+        // Other encoders may write a positive number in a signed format.
+        Ok(u64::try_from(value).map_or(Tree::Signed(value), Tree::Unsigned))
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Tree, E> {
@@ -131,11 +159,11 @@ impl<'de> Visitor<'de> for AnyShape {
     }
 
     fn visit_f32<E>(self, value: f32) -> Result<Tree, E> {
-        Ok(Tree::Single(value))
+        Ok(Tree::Single(value.to_bits()))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Tree, E> {
-        Ok(Tree::Double(value))
+        Ok(Tree::Double(value.to_bits()))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Tree, E> {
@@ -185,8 +213,8 @@ mod tests {
             // Only negative numbers: others decode as unsigned.
             (i64::MIN..0).prop_map(Tree::Signed),
             any::<u64>().prop_map(Tree::Unsigned),
-            (-1e9f32..1e9).prop_map(Tree::Single),
-            (-1e9f64..1e9).prop_map(Tree::Double),
+            (-1e9f32..1e9).prop_map(|value| Tree::Single(value.to_bits())),
+            (-1e9f64..1e9).prop_map(|value| Tree::Double(value.to_bits())),
             ".{0,5}".prop_map(Tree::Text),
             any::<Vec<u8>>().prop_map(Tree::Binary),
         ];
@@ -205,17 +233,12 @@ mod tests {
             let bytes = rmp_serde::to_vec_named(&tree).expect("encodes");
             prop_assert_eq!(rmp_serde::from_slice::<Tree>(&bytes).expect("decodes"), tree);
         }
+    }
 
-        #[test]
-        fn what_is_missing_can_be_put_back(tree in any_tree(), known in any_tree()) {
-            let mut less = tree.clone();
-            let missing = tree.missing_in(&known);
-            missing.iter().for_each(|(path, _)| less.remove(path));
-            prop_assert!(less.missing_in(&known).is_empty());
-            for (path, value) in missing {
-                less.add(&path, value);
-            }
-            prop_assert!(tree.missing_in(&less).is_empty() && less.missing_in(&tree).is_empty());
-        }
+    #[test]
+    fn json_nesting_is_limited() {
+        let nested = |depth| "[".repeat(depth) + "]".repeat(depth).as_str();
+        Tree::from_json(nested(MAX_DEPTH).as_bytes()).expect("within the limit");
+        Tree::from_json(nested(MAX_DEPTH + 1).as_bytes()).expect_err("too deep");
     }
 }

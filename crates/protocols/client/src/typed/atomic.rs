@@ -21,7 +21,7 @@ impl<K: MapKey + ?Sized, V, C: Codec<V>> TypedMap<K, V, C> {
     /// [`TypedMap::update`].
     ///
     /// # Errors
-    /// `ValueMismatch` when the value cannot be encoded.
+    /// `ValueMismatch` when the value cannot be encoded, or those fields cannot be preserved.
     pub fn put_in(&self, transaction: &TransactionContext, key: &K, value: &V) -> Result<()> {
         let key = key.to_key();
         let value = match transaction.known(&self.name, &key).flatten() {

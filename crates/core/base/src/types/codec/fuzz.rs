@@ -52,7 +52,7 @@ fn rewritten<C: Codec<Order>>(input: &[u8]) -> String {
 fn typed_json() {
     let words: &[&str] = &["\"total\":", "\"more\":", "1e999", "\\ud800", "null", "[", "{", "-", "\u{0}"];
     Fuzz::new("typed_json", SEEDS).words(words).bytes_per_byte(1024).run(|input| {
-        let tree: Result<Tree, _> = serde_json::from_slice(input);
+        let tree = Tree::from_json(input);
         let data = Bytes::copy_from_slice(input);
         let plain = [<Plain as Codec<i64>>::decode(&data).is_ok(), <Plain as Codec<String>>::decode(&data).is_ok()];
         format!("{} {plain:?} {}", tree.is_ok(), rewritten::<Json>(input))

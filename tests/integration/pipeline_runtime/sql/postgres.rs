@@ -54,7 +54,7 @@ async fn psql_lists_describes_and_queries() {
 
 /// Sends a startup message. Returns the socket, and the answer up to the first `ReadyForQuery` or the end.
 async fn connect(grid: &Grid, user: &str, database: &str) -> (TcpStream, String) {
-    let mut socket = TcpStream::connect(grid.postgres_address().expect("enabled").to_string()).await.expect("connects");
+    let mut socket = TcpStream::connect(grid.postgres_address().expect("enabled")).await.expect("connects");
     let body = format!("\0\x03\0\0user\0{user}\0database\0{database}\0\0");
     socket.write_u32(body.len() as u32 + 4).await.expect("sent");
     socket.write_all(body.as_bytes()).await.expect("sent");

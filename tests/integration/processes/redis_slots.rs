@@ -52,6 +52,10 @@ async fn commands_transactions_and_scripts_span_slots() {
     };
     until("the deletion of pages, locks and decisions", async || rows() < 100).await;
 
+    assert_eq!(ask(&mut redis, "mset {app}:a 1 {app}:b 1 {app}; 1"), OK);
+    let listed = redis.call(&["eval", "return redis.call('keys', KEYS[1])", "1", "{app}:*"]).unwrap();
+    assert_eq!(listed, Reply::bulks(["{app}:a", "{app}:b"]));
+
     // No command overtakes a script, whichever keys that turns out to use.
     for id in 1..=20 {
         redis.send(&["eval", ENQUEUE, "1", "ids"]).unwrap();

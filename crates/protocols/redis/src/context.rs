@@ -10,7 +10,7 @@ use crate::unit::Effect;
 use bytes::Bytes;
 use keystead_util::SplitMix;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -46,6 +46,9 @@ pub trait Rows {
 
     /// A page of a collection.
     fn page(&self, id: u64, page: u64) -> std::result::Result<Option<Bytes>, String>;
+
+    /// All keys that start with `prefix` and are in its slot, perhaps with expired ones.
+    fn keys(&self, prefix: &[u8]) -> std::result::Result<Vec<Bytes>, String>;
 
     /// Whether these are the rows of all slots. A page is then in the slot of the entry that has its id, and that entry
     /// is read first.
@@ -194,6 +197,14 @@ impl<'a> Context<'a> {
         Ok(entry)
     }
 
+    /// [`Rows::keys`] and the unit's own. [`Context::entry`] tells which of them exist.
+    pub(crate) fn possible_keys(&self, prefix: &[u8]) -> Result<BTreeSet<Bytes>> {
+        let mut keys = BTreeSet::from_iter(self.rows.keys(prefix).map_err(unreadable)?);
+        keys.extend(self.writes.borrow().entries.keys().filter(|key| key.starts_with(prefix)).cloned());
+        self.charge(keys.iter().map(|key| 64 + key.len()).sum())?;
+        Ok(keys)
+    }
+
     pub(crate) fn page(&self, id: u64, page: u64) -> Result<Bytes> {
         let written = self.writes.borrow().pages.get(&(id, page)).cloned();
         let bytes = written.map_or_else(|| self.rows.page(id, page), Ok).map_err(unreadable)?.ok_or(DAMAGED)?;
@@ -268,7 +279,7 @@ impl<'a> Context<'a> {
     pub(crate) fn into_writes(self) -> Writes {
         let (mut writes, created) = (self.writes.into_inner(), self.created.into_inner());
         if !created.is_empty() {
-            let mut gone = std::collections::BTreeSet::from_iter(created);
+            let mut gone = BTreeSet::from_iter(created);
             for header in writes.entries.values().flatten().filter_map(Entry::header) {
                 gone.remove(&header.id);
             }

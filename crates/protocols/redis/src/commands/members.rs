@@ -77,7 +77,7 @@ pub(crate) fn remove(cx: &Context, args: &[Bytes]) -> Result<Reply> {
 
 /// The options of `SCAN` and its kin.
 pub(crate) struct ScanOptions<'a> {
-    pattern: Option<&'a Bytes>,
+    pub pattern: Option<&'a Bytes>,
     pub count: usize,
     pub type_name: Option<String>,
 }

@@ -1,5 +1,6 @@
 //! The commands that a script calls.
 
+use super::listing::Listing;
 use super::{Run, line_at, values};
 use crate::args::{CROSS_SLOT, Fail, Result, database, ensure, fail, int, is, refuse};
 use crate::context::check_length;
@@ -66,13 +67,20 @@ impl Run<'_> {
         }
         ensure(self.may_write || !spec.writes(), READ_ONLY)?;
         let slot = if cx.spans_slots() { spec.first_slot(&args)? } else { spec.slot(&args)? };
+        self.check_slot(slot)?;
+        spec.run(cx, &args)
+    }
+
+    /// Checks that the script may use the slot. One that has no slot yet is sent there.
+    fn check_slot(&self, slot: Option<u16>) -> Result<()> {
+        let cx = self.cx;
         match (slot, cx.slot) {
             (Some(slot), None) => {
                 cx.effects.borrow_mut().push(Effect::Redirect(slot));
                 Err(Fail::Aborted)
             }
             (Some(slot), Some(own)) if slot != own && !cx.spans_slots() => Err(OTHER_SLOT),
-            _ => spec.run(cx, &args),
+            _ => Ok(()),
         }
     }
 
@@ -95,8 +103,13 @@ impl Run<'_> {
                 self.cx.effects.borrow_mut().push(Effect::Publish(args));
                 Ok(Reply::Int(0))
             }
+            ("keys" | "scan", _) => {
+                let listing = Listing::parse(spec.name == "scan", &args)?;
+                self.check_slot(Some(listing.slot()))?;
+                listing.run(self.cx)
+            }
             // Redis allows these.
-            ("keys" | "scan" | "dbsize" | "randomkey" | "flushall" | "flushdb" | "move" | "swapdb", _)
+            ("dbsize" | "randomkey" | "flushall" | "flushdb" | "move" | "swapdb", _)
             | ("info" | "cluster" | "command" | "pubsub" | "slowlog" | "waitaof", _) => Err(refuse(NOT_ALLOWED)),
             _ => Err(fail(NOT_ALLOWED)),
         }

@@ -3,6 +3,7 @@
 mod calls;
 mod interpreter;
 mod libraries;
+mod listing;
 mod patterns;
 mod values;
 

@@ -52,6 +52,11 @@ impl Rows for Store {
         Ok(self.pages.get(&(id, page)).cloned())
     }
 
+    fn keys(&self, prefix: &[u8]) -> Result<Vec<Bytes>, String> {
+        let is_listed = |key: &&Bytes| key.starts_with(prefix) && slot_of(key) == slot_of(prefix);
+        Ok(self.entries.keys().filter(is_listed).cloned().collect())
+    }
+
     fn spans_slots(&self) -> bool {
         !self.is_one_slot
     }

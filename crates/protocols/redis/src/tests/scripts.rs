@@ -68,6 +68,21 @@ fn a_shebang_that_forbids_writes_or_is_misspelt_keeps_a_script_from_writing() {
 }
 
 #[test]
+fn a_script_lists_all_keys_that_match_or_is_refused() {
+    let mut client = Client::new();
+    client.text("mset {k}a 1 {k}b 1 other 1\nsadd {k}s x\nset {k}old 1 px 1");
+    client.store().now_ms += 1;
+    let changing = "redis.call('del', '{k}a') redis.call('set', '{k}c', 1) return redis.call('keys', '{k}*')";
+    assert_eq!(eval(&mut client, changing), Reply::bulks(["{k}b", "{k}c", "{k}s"]));
+    let scan = "eval \"return redis.call('scan', 0, 'match', '{k}*', 'count', 1, 'type', 'set')\" 0";
+    assert_eq!(client.text(scan), "*2 $1 0 *1 $4 {k}s");
+    for call in ["'keys', '*'", "'keys', '*{k}a'", "'keys', '{}*'", "'keys', '{k*}'", "'scan', 0"] {
+        let reply = eval(&mut client, &format!("return redis.call({call})"));
+        assert!(matches!(&reply, Reply::Error(text) if text.contains("one slot")), "{call}: {reply:?}");
+    }
+}
+
+#[test]
 fn each_script_has_all_of_its_memory() {
     let mut client = Client::new();
     let large = "redis.call('incr', 'k') local t = {} for i = 1, 60 do t[i] = ('x'):rep(1e6 - i) end return #t";

@@ -102,7 +102,14 @@ impl Local<'_> {
             }
             Err(String::new())
         };
-        match unit::execute(database, get, environment, unit) {
+        let list = |prefix: &[u8]| {
+            if self.has(Slot(keystead_resp::slot_of(prefix))) {
+                return unit::keys_in(view, database, prefix);
+            }
+            spans.set(true);
+            Err(String::new())
+        };
+        match unit::execute(database, get, Some(&list), environment, unit) {
             _ if spans.get() => Tried::Spans,
             Some(done) if done.writes.entries.iter().any(|(row, _)| !self.has(stored::slot_of(row))) => Tried::Spans,
             Some(done) if !needs_disk.get() => Tried::Done(done),

@@ -240,7 +240,7 @@ fn pass(
             }
             Ok(value)
         };
-        let executed = unit::execute(database, get, &environment, unit);
+        let executed = unit::execute(database, get, None, &environment, unit);
         let Executed { mut answer, writes, reads_time, .. } =
             executed.unwrap_or_else(|| Executed::refusal(OVER_BUDGET));
         timing.is_read |= reads_time;

@@ -56,16 +56,40 @@ impl Database {
     }
 }
 
+/// Does the work of [`Rows::keys`].
+pub(super) type ListKeys<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<Bytes>, String>;
+
+/// The most keys that a script's `KEYS` or `SCAN` looks at.
+const MAX_LISTED_KEYS: usize = 100_000;
+
+/// [`Rows::keys`] for a slot of the view's partition.
+pub(super) fn keys_in(view: &View, database: Database, prefix: &[u8]) -> Result<Vec<Bytes>, String> {
+    let from = rows::map_prefix(Slot(keystead_resp::slot_of(prefix)), database.map, prefix);
+    // The least bytes that are greater than every row with this prefix.
+    let mut to = from.to_vec();
+    while to.pop_if(|byte| *byte == u8::MAX).is_some() {}
+    if let Some(last) = to.last_mut() {
+        *last += 1;
+    }
+    let found = view.rows_between(&from, &to, false, MAX_LISTED_KEYS + 1);
+    if found.len() > MAX_LISTED_KEYS {
+        return Err(format!("ERR over {MAX_LISTED_KEYS} keys start like the pattern; run SCAN outside the script"));
+    }
+    Ok(found.iter().filter_map(|row| rows::map_key(row)).collect())
+}
+
 /// A database's keys and pages, over a function that reads a row.
-struct DatabaseRows<F> {
+struct DatabaseRows<'a, F> {
     database: Database,
     get: F,
+    /// `None` in a transaction, which fetches single rows.
+    list: Option<ListKeys<'a>>,
     /// The slots of the collections with pages whose entries have been read.
     slots: RefCell<BTreeMap<u64, Slot>>,
     reads_time: Cell<bool>,
 }
 
-impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> DatabaseRows<F> {
+impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> DatabaseRows<'_, F> {
     fn note_slot(&self, row: &[u8], entry: &Entry) {
         if let Some(header) = entry.header().filter(|header| header.id != 0) {
             self.slots.borrow_mut().extend(rows::slot_of_row(row).map(|slot| (header.id, slot)));
@@ -77,7 +101,7 @@ impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> DatabaseRows<F> {
     }
 }
 
-impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> Rows for DatabaseRows<F> {
+impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> Rows for DatabaseRows<'_, F> {
     fn entry(&self, key: &[u8]) -> Result<Option<Entry>, String> {
         let row = self.database.row(key);
         let stored = (self.get)(&row)?.map(|value| StoredValue::decode(&value)).transpose();
@@ -87,6 +111,12 @@ impl<F: Fn(&Bytes) -> Result<Option<Bytes>, String>> Rows for DatabaseRows<F> {
 
     fn page(&self, id: u64, page: u64) -> Result<Option<Bytes>, String> {
         self.page_row(id, page).map_or(Ok(None), |row| (self.get)(&row))
+    }
+
+    fn keys(&self, prefix: &[u8]) -> Result<Vec<Bytes>, String> {
+        const REFUSAL: &str = "ERR a script cannot list keys in a transaction across partitions; give all its keys \
+                               one {tag}, or run KEYS or SCAN outside the script";
+        self.list.ok_or(REFUSAL)?(prefix)
     }
 
     fn spans_slots(&self) -> bool {
@@ -104,6 +134,7 @@ pub(crate) fn stored_rows(view: &View, map: MapId) -> impl Rows {
     DatabaseRows {
         database: Database { map, has_tables: true },
         get,
+        list: None,
         slots: RefCell::default(),
         reads_time: Cell::default(),
     }
@@ -130,10 +161,11 @@ impl Executed {
 pub(super) fn execute(
     database: Database,
     get: impl Fn(&Bytes) -> Result<Option<Bytes>, String>,
+    list: Option<ListKeys<'_>>,
     environment: &Environment,
     unit: &Unit,
 ) -> Option<Executed> {
-    let rows = DatabaseRows { database, get, slots: RefCell::default(), reads_time: Cell::default() };
+    let rows = DatabaseRows { database, get, list, slots: RefCell::default(), reads_time: Cell::default() };
     let (outcome, appended) = keystead_resp::execute_noting(&rows, environment, unit)?;
     let mut writes = Writes::default();
     for (key, entry) in outcome.writes.entries {

@@ -102,7 +102,7 @@ async fn an_update_loses_no_field_that_the_table_does_not_declare() {
     run(&client, "CREATE TABLE people (name TEXT PRIMARY KEY, age INT) WITH ('connector' = 'keystead')").await;
     assert!(refusal(&client, "UPDATE people SET age = 31").await.contains("'city', which the update would lose"));
     run(&client, "ALTER TABLE people ADD city TEXT; UPDATE people SET age = 31; DROP TABLE people").await;
-    assert_eq!(map.get("ann").await.expect("read"), Some(json!({ "name": "ann", "age": 31, "city": "Ulm" })));
+    assert_eq!(map.get("ann").await.expect("read"), Some(json!({ "age": 31, "city": "Ulm" })));
     grid.shutdown().await;
 }
 

@@ -131,7 +131,10 @@ ALTER TABLE renamed RENAME TO again
 -- => warning: the view shown still needs the name renamed
 
 REPLACE TABLE out WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/a', 'format' = 'csv') AS SELECT 1 AS a, 2 AS b
--- => warning: the earlier rows of out were not deleted
+-- => earlier rows cannot be replaced
+
+SELECT SUM(twice) FROM out
+-- => [[12]]
 
 CREATE TABLE changes (id INT, ts TIMESTAMP(3) METADATA FROM 'event-timestamp')
 WITH ('connector' = 'filesystem', 'path' = 'DIRECTORY/a', 'format' = 'canal-json', 'canal-json.ignore-parse-errors' = 'true');

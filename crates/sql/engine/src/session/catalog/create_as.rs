@@ -3,12 +3,15 @@
 use crate::session::statements::is_streaming;
 use crate::session::{Error, Outcome, Result, Session};
 use crate::tables::CONNECTORS;
+use keystead_connectors::sql::Table;
 use keystead_sql_planner as planner;
 use keystead_sql_planner::catalog::databases::key_of;
+use keystead_sql_planner::catalog::{Entry, MAP_CONNECTOR};
 use keystead_sql_syntax::{
     ColumnKind, Create, Definition, Insert, MAX_COLUMNS, Name, ObjectKind, Query, Statement, TableSyntax, Write,
 };
 use keystead_sql_types::data::{Column, Details, SqlType};
+use std::path::Path;
 
 /// Puts a query's columns behind those that are only declared. A declaration of one of them gives it its type.
 fn add_columns(table: &mut TableSyntax, names: &[Name], selected: Vec<Column>, order: &[Name]) -> Result<()> {
@@ -30,6 +33,35 @@ fn add_columns(table: &mut TableSyntax, names: &[Name], selected: Vec<Column>, o
     }
     table.columns.sort_by_key(|(name, _)| place(name));
     Ok(())
+}
+
+/// The option that says where a table's rows are, and its value. `None` if it keeps no rows.
+fn place(table: &Table) -> Option<(&str, &str)> {
+    let named = |option: &'static str| Some((option, table.option(option)?));
+    match table.connector() {
+        "blackhole" | "print" | "datagen" => None,
+        MAP_CONNECTOR => named("map").or(Some(("map", table.name.as_str()))),
+        "iceberg" => named("catalog-table").or(Some(("catalog-table", table.name.as_str()))),
+        connector => {
+            let options = ["path", "topic", "table-name", "index", "stream.arn", "stream"];
+            options.into_iter().find_map(named).or(Some(("connector", connector)))
+        }
+    }
+}
+
+/// Whether the rows of one table may show up in the other. Servers are not compared, because one has many addresses.
+fn may_share_rows(old: &Table, new: &Table) -> bool {
+    match (place(old), place(new)) {
+        (Some(("path", old)), Some(("path", new))) => {
+            let [old, new] = [old, new].map(|path| {
+                let path = path.split('?').next().unwrap_or_default();
+                let path = Path::new(path.strip_prefix("file:").unwrap_or(path));
+                std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+            });
+            old.starts_with(&new) || new.starts_with(&old)
+        }
+        (old, new) => old.is_some() && old == new,
+    }
 }
 
 impl Session {
@@ -83,6 +115,21 @@ impl Session {
             }
             add_columns(table, &columns, selected, order).map_err(|error| error.at(name.location()))?;
         }
+        // A connector's rows belong to another system or to other programs, and cannot be swapped in one step.
+        if create.or_replace
+            && let Some(Entry::Table(old)) = before.catalog.entries.get(key)
+            && !old.table.is_managed
+        {
+            self.check_administrator()?;
+            if let Entry::Table(new) = planner::define(&create, &before.catalog, &before.functions, CONNECTORS)?
+                && may_share_rows(&old.table, &new.table)
+            {
+                return refused(
+                    "the table's earlier rows cannot be replaced, and would stay among the new ones",
+                    "give it another path, map, topic or table; or delete the rows and use INSERT INTO",
+                );
+            }
+        }
         let created = self.execute_inner(&Statement::Create(create)).await?;
         let (after, insert) =
             (self.objects().await?, Insert { table: name.clone(), columns, query: query.clone(), options: Vec::new() });
@@ -92,8 +139,7 @@ impl Session {
             false => self.execute_inner(&Statement::Insert(vec![insert])).await,
         };
         match inserted {
-            Ok(Outcome { job, mut warnings, .. }) => {
-                warnings.extend(before.definition(key).map(|_| format!("the earlier rows of {key} were not deleted")));
+            Ok(Outcome { job, warnings, .. }) => {
                 Ok(Outcome { job, warnings: [created.warnings, warnings].concat(), ..created })
             }
             Err(error) => {
@@ -103,6 +149,32 @@ impl Session {
                 }
                 Err(error)
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replacement_must_keep_its_rows_elsewhere() {
+        let table = |connector: &str, option: &str, value: &str| {
+            let options = [("connector", connector), (option, value)].map(|(a, b)| (a.to_owned(), b.to_owned()));
+            Table { name: "t".to_owned(), options: options.into(), ..Table::default() }
+        };
+        let files = |path| table("filesystem", "path", path);
+        for (old, new, is_shared) in [
+            (files("/d/a"), files("file:///d/a/"), true),
+            (files("/d/a"), files("/d"), true),
+            (files("/d/a"), files("/d/ab"), false),
+            (files("s3://b/a?retries=1"), files("s3://b/a"), true),
+            (table("keystead", "value.format", "json"), table("keystead", "map", "t"), true),
+            (table("keystead", "map", "t"), table("keystead", "map", "u"), false),
+            (table("kafka", "topic", "t"), table("upsert-kafka", "topic", "t"), true),
+            (table("blackhole", "a", "b"), table("blackhole", "a", "b"), false),
+        ] {
+            assert_eq!(may_share_rows(&old, &new), is_shared, "{old:?} {new:?}");
         }
     }
 }

@@ -47,10 +47,6 @@ impl Session {
     }
 
     pub(crate) async fn execute(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
-        self.dispatch(statement, parameters).await
-    }
-
-    pub(super) async fn dispatch(&mut self, statement: &Statement, parameters: &[Parameter]) -> Result<Outcome> {
         self.shared.host.check_session()?;
         self.check_parameters(parameters)?;
         match statement {

@@ -13,7 +13,7 @@ use keystead_sql_syntax::{CatalogStatement, Statement};
 impl Session {
     /// Runs a statement that is part of another.
     pub(super) fn execute_inner<'a>(&'a mut self, statement: &'a Statement) -> BoxFuture<'a, Result<Outcome>> {
-        Box::pin(self.dispatch(statement, &[]))
+        Box::pin(self.execute(statement, &[]))
     }
 
     pub(super) async fn execute_on_catalog(&mut self, statement: &CatalogStatement) -> Result<Outcome> {

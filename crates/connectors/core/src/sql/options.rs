@@ -189,9 +189,9 @@ pub fn printable(text: &str) -> String {
 pub fn redact(name: &str, value: &str) -> String {
     if is_hidden(name) || name == "http.request.body-template" {
         return HIDDEN.to_owned();
-    } else if is_public(name) {
+    } else if is_public(name) && !crate::store::is_url(value) || name == "path" && value.starts_with("file:") {
         return value.to_owned();
-    } else if name == "path" && value.contains(['?', '@']) && !value.starts_with("file:") {
+    } else if name == "path" && value.contains(['?', '@']) {
         return crate::store::redact(value);
     }
     let Some((scheme, rest)) = value.split_once("://") else {
@@ -199,16 +199,21 @@ pub fn redact(name: &str, value: &str) -> String {
         let has_secret = value.rsplit_once('=').is_some_and(|(before, _)| is_secret(before));
         return if has_secret { HIDDEN } else { value }.to_owned();
     };
-    // Web services give their keys any name.
-    let is_secret = |query: &str| name == "url" && scheme.starts_with("http") || is_secret(query);
+    // A database's URL has known parameters and a user's name. Other services give their keys any name, and take a
+    // token in the user's place.
+    let is_database = ["jdbc:", "postgres", "mysql", "mariadb"].iter().any(|start| scheme.starts_with(start));
+    let is_secret = |query: &str| !is_database || is_secret(query);
     // A password may hold any character, so the user's part ends at the last `@`.
     let (user, address) = match rest.rsplit_once('@') {
         Some((user, _)) if user.split_once('?').is_some_and(|(_, query)| is_secret(query)) => {
             return format!("{scheme}://{HIDDEN}");
         }
         Some((user, address)) => match user.split_once(':') {
+            // The name is the token if no password follows it.
+            Some((_, "" | "x-oauth-basic")) if !is_database => (format!("{HIDDEN}@"), address),
             Some((name, _)) => (format!("{name}:{HIDDEN}@"), address),
-            None => (format!("{user}@"), address),
+            None if is_database => (format!("{user}@"), address),
+            None => (format!("{HIDDEN}@"), address),
         },
         None => (String::new(), rest),
     };

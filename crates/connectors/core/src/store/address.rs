@@ -95,7 +95,9 @@ impl Address {
     }
 
     pub fn shown(&self) -> String {
-        let options = self.options.iter().filter(|(name, _)| !is_secret(name));
+        // An endpoint is a URL itself, and may have a user or a query.
+        let has_secret = |name: &str, value: &str| is_secret(name) || is_url(value) && value.contains(['@', '?']);
+        let options = self.options.iter().filter(|(name, value)| !has_secret(name, value));
         let query: Vec<_> = options.map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect();
         let mark = if query.is_empty() { "" } else { "?" };
         format!("{}://{}/{}{mark}{}", self.scheme, self.authority, encode(&self.path), query.join("&"))

@@ -41,6 +41,12 @@ fn secrets_are_hidden_wherever_an_option_holds_them() {
         ("url", "jdbc:postgresql://h:1/d?password=hun@ter2", "jdbc:postgresql://******"),
         ("url", "host=h password=hunter2", "******"),
         ("url", "jdbc:postgresql://h:1/d?sslmode=require", "jdbc:postgresql://h:1/d?sslmode=require"),
+        ("url", "https://hunter2@h/p", "https://******@h/p"),
+        ("url", "HTTPS://h/p?sig=hunter2", "HTTPS://h/p?******"),
+        ("hosts", "https://hunter2:@h:9200", "https://******@h:9200"),
+        ("avro-confluent.url", "https://h/p?key=hunter2", "https://h/p?******"),
+        ("uri", "https://u:hunter2@h/p?code=hunter2", "https://u:******@h/p?******"),
+        ("path", "s3://b/d?endpoint=https://u:hunter2@h", "s3://b/d"),
         ("key.format", "json", "json"),
     ] {
         assert_eq!(redact(name, value), shown);

@@ -47,9 +47,9 @@ pub(crate) struct ImportArgs {
     #[arg(required_unless_present = "from_redis", default_value = "-", hide_default_value = true)]
     pub(super) file: PathBuf,
     /// Copy all keys of a running Redis, with their types and times to live, into the map `redis`
-    #[arg(long, value_name = "URL", conflicts_with_all = ["map", "file", "format", "key_column", "value_column"])]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["map", "file", "format", "key_column", "value_column", "encoding"])]
     pub(super) from_redis: Option<String>,
-    /// The format of the file [default: csv for *.csv and *.tsv or with a column option, else jsonl]
+    /// The format of the file [default: csv for *.csv and *.tsv or with a CSV option, else jsonl]
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// The CSV column that holds the keys [default: key]
@@ -58,18 +58,21 @@ pub(crate) struct ImportArgs {
     /// The CSV column that holds the values [default: value]
     #[arg(long, value_name = "NAME")]
     pub(super) value_column: Option<String>,
+    /// The encoding of a CSV file without a byte order mark, such as windows-1252 [default: utf-8]
+    #[arg(long, value_name = "LABEL")]
+    pub(super) encoding: Option<String>,
     #[command(flatten)]
     pub(super) connection: Connection,
 }
 
 impl ImportArgs {
-    pub(super) fn names_columns(&self) -> bool {
-        self.key_column.is_some() || self.value_column.is_some()
+    pub(super) fn has_csv_options(&self) -> bool {
+        self.key_column.is_some() || self.value_column.is_some() || self.encoding.is_some()
     }
 
     pub(super) fn format(&self) -> Format {
         let name = self.file.to_string_lossy().to_lowercase();
         let is_table = [".csv", ".tsv", ".csv.gz", ".tsv.gz"].iter().any(|suffix| name.ends_with(suffix));
-        self.format.unwrap_or(if is_table || self.names_columns() { Format::Csv } else { Format::Jsonl })
+        self.format.unwrap_or(if is_table || self.has_csv_options() { Format::Csv } else { Format::Jsonl })
     }
 }

@@ -36,8 +36,11 @@ pub(crate) async fn import(args: &ImportArgs, security: &SecurityArgs, out: &mut
     // Reads block, but only the main thread: the client runs on the runtime's workers.
     let mut input: Box<dyn Input> = match args.format() {
         Format::Csv => Box::new(table::Reader::open(args)?),
-        Format::Jsonl if args.names_columns() => {
-            return Err(Error::new(Code::InvalidConfig, "--key-column and --value-column apply only to CSV"));
+        Format::Jsonl if args.has_csv_options() => {
+            return Err(Error::new(
+                Code::InvalidConfig,
+                "--encoding, --key-column and --value-column apply only to CSV",
+            ));
         }
         Format::Jsonl => Box::new(json_lines::Reader::open(&args.file)?),
     };

@@ -62,9 +62,12 @@ impl Reader {
             std::io::copy(&mut open(&args.file)?, &mut file).map_err(failed)?;
             copy = Some(file);
         }
-        let files = Files::<Row>::csv(copy.as_ref().map_or(args.file.as_path(), NamedTempFile::path))
+        let mut files = Files::<Row>::csv(copy.as_ref().map_or(args.file.as_path(), NamedTempFile::path))
             .column("key", args.key_column.as_deref().unwrap_or("key"))
             .column("value", args.value_column.as_deref().unwrap_or("value"));
+        if let Some(label) = &args.encoding {
+            files = files.encoding(label.as_str());
+        }
         let rows = files.check().and_then(|()| files.open(0, None)).map_err(|error| {
             let error = coded(&error);
             if error.place.is_empty() { error.at(input_name(&args.file)) } else { error }
@@ -99,7 +102,7 @@ impl Input for Reader {
 fn coded(error: &keystead_stream::Error) -> Error {
     Error::new(Code::InvalidRequest, error.cause())
         .at(error.location())
-        .remedy("correct the path or the file; --key-column and --value-column choose other columns")
+        .remedy("correct the path or the file; --key-column and --value-column choose other columns, and --encoding another encoding")
 }
 
 #[cfg(test)]

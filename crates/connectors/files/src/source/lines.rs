@@ -28,7 +28,7 @@ pub(super) fn next<T>(
     Ok(item)
 }
 
-pub(super) fn plain<T: DeserializeOwned>(line: &[u8], rules: &Rules) -> Item<T> {
+pub(super) fn plain<T: DeserializeOwned>(line: &[u8]) -> Item<T> {
     let event = text::decode(line).and_then(|text| T::deserialize(text.into_deserializer()));
     event.map_or_else(|problem| Item::bad(problem, line), Item::Event)
 }

@@ -22,7 +22,7 @@ pub(super) struct OpenFile {
 enum Parser {
     Csv(Box<Table>),
     Json(Rules),
-    Lines(Rules),
+    Lines,
     Empty,
 }
 
@@ -45,7 +45,7 @@ impl OpenFile {
         let item = match &mut self.parser {
             Parser::Csv(table) => table.next(input, count),
             Parser::Json(rules) => lines::next(input, count, |line, row| lines::json(line, row, options, rules)),
-            Parser::Lines(rules) => lines::next(input, count, |line, _| lines::plain(line, rules)),
+            Parser::Lines => lines::next(input, count, |line, _| lines::plain(line)),
             Parser::Empty => Ok(Item::End),
         };
         item.map_err(|stop| stop.in_file(&self.path))
@@ -85,7 +85,7 @@ impl Parser {
                 lines::check_json(input, !fields.is_empty(), options)?;
                 Parser::Json(rules)
             }
-            FileFormat::Lines => Parser::Lines(rules),
+            FileFormat::Lines => Parser::Lines,
         })
     }
 }

@@ -73,8 +73,10 @@ impl Table {
             read_fields.map(str::to_owned).collect()
         };
         if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
-            let error = keystead_connectors::errors::invalid("the header is not valid in the file's encoding")
-                .with_remedy("save the file as UTF-8, or set the option `encoding`");
+            let error = fatal(
+                "the header is not valid in the file's encoding",
+                "save the file as UTF-8, or set the option `encoding`",
+            );
             return Err(Stop::At(header_line, error));
         }
         let mut bindings =

@@ -19,6 +19,14 @@ pub(super) fn write_row(out: &mut Vec<u8>, row: &[Value], fields: &[Field], dial
         }
         close_cell(out, start, matches!(value, Value::Text(_) | Value::List(_)), dialect)
             .map_err(|error| in_column(error, &column.name))?;
+        if dialect.has_bare_nulls && out.len() == start {
+            if !value.is_null() {
+                dialect.syntax.close_record(out, start);
+            } else if fields.len() == 1 && can_be_empty(&column.ty) {
+                // Readers skip an empty line, and two quotes are the empty value.
+                return Err(in_column(needs_null_literal("the only column"), &column.name));
+            }
+        }
     }
     dialect.syntax.close_record(out, first);
     Ok(())
@@ -50,6 +58,9 @@ fn write_value(out: &mut Vec<u8>, value: &Value, ty: &SqlType, dialect: &Dialect
                     SqlType::Row(fields) => &fields[at].ty,
                     other => other,
                 };
+                if dialect.has_bare_nulls && value.is_null() && (values.len() == 1 || can_be_empty(ty)) {
+                    return Err(needs_null_literal("this element"));
+                }
                 out.extend((at > 0).then_some(dialect.element_delimiter));
                 let start = out.len();
                 write_value(out, value, ty, dialect)?;
@@ -62,6 +73,15 @@ fn write_value(out: &mut Vec<u8>, value: &Value, ty: &SqlType, dialect: &Dialect
         _ => scalar::write(out, value, ty)?,
     }
     Ok(())
+}
+
+fn can_be_empty(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::String | SqlType::Bytes | SqlType::Array(_))
+}
+
+fn needs_null_literal(place: &str) -> Error {
+    Error::failed(format!("CSV cannot tell NULL from an empty value in {place}"))
+        .with_remedy("set 'csv.null-literal', or use the format 'json'")
 }
 
 fn close_cell(out: &mut Vec<u8>, start: usize, is_text: bool, dialect: &Dialect) -> Result<()> {

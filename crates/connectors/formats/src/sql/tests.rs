@@ -103,6 +103,19 @@ fn a_given_decimal_mark_is_written_and_read() {
     assert_eq!(decode(&table, &[b"1.000;1,234"]).0, [row]);
 }
 
+#[test]
+fn csv_files_tell_null_from_empty_text() {
+    let table =
+        table(&[SqlType::String, SqlType::String, SqlType::Int], &[("connector", "filesystem"), ("format", "csv")]);
+    let row = vec![Value::Null, text(""), Value::Int(1)];
+    assert_eq!(encode(&table, &row), b",\"\",1");
+    assert_eq!(decode(&table, &[b",\"\",1"]).0, std::slice::from_ref(&row));
+    let (format, fields) = format(&table);
+    let (mut decoder, mut columns) = (format.decoder(&fields), Columns::new(table.columns.clone()));
+    assert_eq!(decoder.csv().unwrap().decode_run(b",\"\",1\n", 9, &[], &mut columns).len(), 1);
+    assert_eq!(arrow::to_rows(&columns.finish().unwrap().rows).unwrap(), [row]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

@@ -34,6 +34,8 @@ pub(super) struct Dialect {
     detects_delimiter: bool,
     pub(super) element_delimiter: u8,
     pub(super) null: Option<String>,
+    /// Whether an empty cell without quotes is `NULL` in every type, so that empty text needs quotes.
+    pub(super) has_bare_nulls: bool,
     pub(super) decimal: Option<DecimalMark>,
     comments: bool,
     /// Whether files start with a header; `None` if that is detected.
@@ -67,11 +69,13 @@ impl Dialect {
             padded: true,
         };
         let guard = |is_on| if is_on { Guard::Reversible } else { Guard::Off };
+        let null = table.option(&format!("{prefix}null-literal")).map(str::to_owned);
         let dialect = Dialect {
             syntax,
             detects_delimiter: delimiter.is_none(),
             element_delimiter: character("array-element-delimiter")?.unwrap_or(b';'),
-            null: table.option(&format!("{prefix}null-literal")).map(str::to_owned),
+            has_bare_nulls: table.connector() == "filesystem" && null.is_none() && syntax.quote.is_some(),
+            null,
             decimal: table
                 .choice(&format!("{prefix}decimal-mark"), &["point", "comma"])?
                 .map(|mark| if mark == "comma" { DecimalMark::Comma } else { DecimalMark::Point }),
@@ -273,7 +277,9 @@ impl Decoder {
             let builder = &mut out.builders[slot];
             let text = self.splitter.text(record, cell);
             let text = if self.is_padded && !cell.is_quoted() { text.trim_ascii() } else { &text };
-            if let Err(error) = self.convert(at, self.dialect.style.guard.remove_from(text), builder)
+            if text.is_empty() && !cell.is_quoted() && self.reads_bare_null(builder) {
+                builder.push(Value::Null);
+            } else if let Err(error) = self.convert(at, self.dialect.style.guard.remove_from(text), builder)
                 && !self.lenient
             {
                 let header = self.bad_header.as_ref().filter(|(header, _)| header.ends_with(record.trim_ascii()));
@@ -296,6 +302,12 @@ impl Decoder {
             builder.push(self.value(text, &builder.column.ty)?);
         }
         Ok(())
+    }
+
+    /// Whether an empty cell without quotes is `NULL` in this column.
+    #[inline]
+    fn reads_bare_null(&self, builder: &Builder) -> bool {
+        self.dialect.has_bare_nulls && builder.column.nullable
     }
 
     #[inline]

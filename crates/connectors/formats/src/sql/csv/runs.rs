@@ -66,6 +66,14 @@ impl Decoder {
         mut quickly: impl FnMut(Range<usize>, &mut Builder) -> Option<()>,
     ) -> usize {
         let is_bad = |cell: Range<usize>| {
+            // A cell in quotes ends at the closing one.
+            if cell.is_empty()
+                && text.get(cell.end).copied() != self.dialect.syntax.quote
+                && self.reads_bare_null(builder)
+            {
+                builder.push(Value::Null);
+                return false;
+            }
             let text = &text[cell.clone()];
             (self.is_null(text) || quickly(cell, builder).is_none())
                 && self.convert(at, self.dialect.style.guard.remove_from(text), builder).is_err()

@@ -18,7 +18,7 @@ fn each_file_may_have_a_header_that_orders_its_cells() {
     fs::write(dir.path().join("b.csv"), "\u{feff}Name;extra;ID\nthree, too;x;3\n").unwrap();
     fs::write(dir.path().join("c.csv"), "id,name\n4,café\n,\n").unwrap();
     let table = table("id INT, name STRING, f STRING METADATA FROM 'file.name'", dir.path(), "'format' = 'csv'");
-    let expected = ["NULL||a.csv", "1|one|a.csv", "2|two\r\n\"lines\"|a.csv", "3|three, too|b.csv", "4|café|c.csv"];
+    let expected = ["NULL|NULL|a.csv", "1|one|a.csv", "2|two\r\n\"lines\"|a.csv", "3|three, too|b.csv", "4|café|c.csv"];
     assert_eq!(query(&format!("{table} SELECT * FROM t")).unwrap(), expected);
 }
 

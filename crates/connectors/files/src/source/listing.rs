@@ -4,7 +4,7 @@ use super::errors::{fatal, io_error};
 use super::limits::LISTED_FILES;
 use super::place;
 use keystead_connectors::errors::invalid;
-use keystead_connectors::errors::shown;
+use keystead_connectors::errors::{quoted, shown};
 use keystead_connectors::store::Store;
 use keystead_stream::{Error, Result};
 use serde::{Deserialize, Serialize};
@@ -47,14 +47,16 @@ fn is_ignored(name: &OsStr) -> bool {
         || TEMPORARY_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// Whether a listed file is ignored, given the end of its path in reverse. A directory such as `kind=spare.part` holds a
-/// value, and is not temporary.
+/// A directory such as `kind=spare.part` holds a value, and is not temporary.
+fn is_ignored_directory(name: &OsStr) -> bool {
+    let text = name.to_string_lossy();
+    let is_value = text.contains('=') && !HIDDEN_PREFIXES.iter().any(|prefix| text.starts_with(prefix));
+    is_ignored(name) && !is_value
+}
+
+/// Whether a listed file is ignored, given the end of its path in reverse.
 fn is_in_ignored<'a>(mut names: impl Iterator<Item = &'a OsStr>) -> bool {
-    let is_value = |name: &OsStr| {
-        let name = name.to_string_lossy();
-        name.contains('=') && !HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-    };
-    names.next().is_some_and(is_ignored) || names.any(|name| is_ignored(name) && !is_value(name))
+    names.next().is_some_and(is_ignored) || names.any(is_ignored_directory)
 }
 
 /// The files by their names relative to [`base`]. An existing path is taken literally, whatever characters it has.
@@ -65,7 +67,11 @@ pub(super) fn list(path: &Path) -> Result<BTreeMap<String, Stamp>> {
         Ok(metadata) if metadata.is_dir() => {
             for entry in fs::read_dir(path).map_err(|error| io_error(path, &error))? {
                 let entry = entry.map_err(|error| io_error(path, &error))?;
-                if !is_ignored(&entry.file_name()) {
+                if entry.path().is_dir() {
+                    if holds_files(&entry.path())? {
+                        return Err(has_subdirectory(path, &entry.file_name().to_string_lossy()));
+                    }
+                } else if !is_ignored(&entry.file_name()) {
                     found.add(&entry.path())?;
                 }
             }
@@ -81,6 +87,35 @@ pub(super) fn list(path: &Path) -> Result<BTreeMap<String, Stamp>> {
     Ok(found.files)
 }
 
+/// Whether a directory that is not ignored has a file that is not, at any depth.
+fn holds_files(directory: &Path) -> Result<bool> {
+    if directory.file_name().is_some_and(is_ignored_directory) {
+        return Ok(false);
+    }
+    let entries = match fs::read_dir(directory) {
+        Ok(entries) => entries,
+        // It was removed after it was listed.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(io_error(directory, &error)),
+    };
+    for entry in entries {
+        let entry = entry.map_err(|error| io_error(directory, &error))?;
+        let has_data =
+            if entry.path().is_dir() { holds_files(&entry.path())? } else { !is_ignored(&entry.file_name()) };
+        if has_data {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// A subdirectory may hold more of the data, or files that have been put aside, so the path must say which.
+fn has_subdirectory(path: &Path, name: &str) -> Error {
+    invalid(format!("the directory has files in its subdirectory {}", quoted(name)))
+        .at(shown(path))
+        .with_remedy("end the path in /**/* to read subdirectories too, or in /* to leave them out")
+}
+
 /// As [`list`], for a name in a bucket. Empty objects are left out, since many tools mark folders with them.
 pub(super) fn list_objects(bucket: &Store, name: &str, path: &Path) -> Result<BTreeMap<String, Stamp>> {
     let single = if name.is_empty() { None } else { bucket.stat(name)?.filter(|object| object.bytes > 0) };
@@ -89,7 +124,8 @@ pub(super) fn list_objects(bucket: &Store, name: &str, path: &Path) -> Result<BT
     } else {
         let literal = name.split('/').take_while(|segment| !has_wildcard(Path::new(segment))).collect::<Vec<_>>();
         let folder = literal.join("/");
-        let rest = Some(name[folder.len()..].trim_start_matches('/')).filter(|rest| !rest.is_empty()).unwrap_or("*");
+        let wildcards = name[folder.len()..].trim_start_matches('/');
+        let rest = if wildcards.is_empty() { "**/*" } else { wildcards };
         let pattern = glob::Pattern::new(rest)
             .map_err(|error| invalid(format!("the path is not a valid glob: {}", error.msg)).at(shown(path)))?;
         let options = glob::MatchOptions { require_literal_separator: true, ..glob::MatchOptions::new() };
@@ -99,6 +135,12 @@ pub(super) fn list_objects(bucket: &Store, name: &str, path: &Path) -> Result<BT
             let is_hidden = is_in_ignored(inner.rsplit('/').map(OsStr::new));
             object.bytes > 0 && !inner.is_empty() && !is_hidden && pattern.matches_with(inner, options)
         });
+        let subdirectory = objects.iter().filter(|_| wildcards.is_empty()).find_map(|object| {
+            object.name.get(folder.len()..)?.trim_start_matches('/').split_once('/').map(|(name, _)| name)
+        });
+        if let Some(name) = subdirectory {
+            return Err(has_subdirectory(path, name));
+        }
         objects
     };
     if objects.len() > LISTED_FILES {
@@ -110,9 +152,8 @@ pub(super) fn list_objects(bucket: &Store, name: &str, path: &Path) -> Result<BT
 }
 
 pub(super) fn no_match(path: &Path) -> Error {
-    invalid(format!("no file matches {}", shown(path))).with_remedy(
-        "check the path, which every peer must see; hidden and temporary files and subdirectories are not read",
-    )
+    invalid(format!("no file matches {}", shown(path)))
+        .with_remedy("check the path, which every peer must see; hidden and temporary files are not read")
 }
 
 fn too_many_files(path: &Path) -> Error {

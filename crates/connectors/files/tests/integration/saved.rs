@@ -152,3 +152,13 @@ fn wrong_options_are_refused() {
         assert_eq!((error.kind(), options), (ErrorKind::Invalid, FileOptions::default()));
     }
 }
+
+#[test]
+fn a_directory_with_files_in_a_subdirectory_needs_a_glob() {
+    let folder = Folder::new();
+    folder.write("a", "a");
+    folder.write("sub/deep/b", "b");
+    assert_says(&events(&Files::lines(folder.path())).unwrap_err(), &["subdirectory \"sub\"", "/**/*"]);
+    assert_eq!(events(&Files::lines(folder.path().join("**/*"))).unwrap(), ["a", "b"]);
+    assert_eq!(events(&Files::lines(folder.path().join("*"))).unwrap(), ["a"]);
+}

@@ -32,7 +32,7 @@ fn new_files_are_committed_and_then_read_once() {
     let folder = Folder::new();
     let mut watcher = Watcher::new(&folder);
     assert_eq!(watcher.scan(), Ok(vec![]));
-    for name in ["m", ".m", "_SUCCESS", "~$m", "m.tmp", "m.PART", "m~", "sub/m"] {
+    for name in ["m", ".m", "_SUCCESS", "~$m", "m.tmp", "m.PART", "m~", "_sub/m", "sub/.m"] {
         folder.write(name, name);
     }
     assert!(matches!(watcher.reader.next(watcher.now), Ok(Next::Pending)), "the interval has not passed");

@@ -175,7 +175,8 @@ impl TableEntry {
         let key: Vec<String> = self.primary_key().into_iter().map(quoted).collect();
         if !key.is_empty() {
             let mode = if self.table.enforces_key { "" } else { " NOT ENFORCED" };
-            elements.push(format!("PRIMARY KEY ({}){mode}", key.join(", ")));
+            let named = self.key_name.as_ref().map(|name| format!("CONSTRAINT {} ", quoted(name))).unwrap_or_default();
+            elements.push(format!("{named}PRIMARY KEY ({}){mode}", key.join(", ")));
         }
         if self.table.is_managed {
             options.remove("connector");

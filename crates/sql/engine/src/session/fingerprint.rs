@@ -159,7 +159,10 @@ impl Hash {
     fn entry(&mut self, name: &str, entry: &Entry) {
         match entry {
             Entry::Table(table) => {
-                self.add(&["table", &compact(&entry.to_sql(name))]);
+                // The name of the key does not affect a job.
+                let mut unnamed = table.clone();
+                unnamed.key_name = None;
+                self.add(&["table", &compact(&Entry::Table(unnamed).to_sql(name))]);
                 // The statement above hides these.
                 for (option, value) in table.table.options.iter().filter(|(option, value)| holds_secret(option, value))
                 {

@@ -1,6 +1,7 @@
 //! Writes rows as CSV.
 
 use super::csv::Dialect;
+use super::scalar::Instants;
 use super::{Field, in_column, scalar};
 use crate::DecimalMark;
 use crate::csv::Unwritable;
@@ -13,7 +14,8 @@ pub(super) fn write_row(out: &mut Vec<u8>, row: &[Value], fields: &[Field], dial
     for (at, Field { column, slot }) in fields.iter().enumerate() {
         out.extend((at > 0).then_some(dialect.syntax.delimiter));
         let (start, value) = (out.len(), slot.map_or(&Value::Null, |slot| &row[slot]));
-        write_value(out, value, &column.ty, dialect).map_err(|error| in_column(error, &column.name))?;
+        write_value(out, value, &column.ty, Instants::of(column), dialect)
+            .map_err(|error| in_column(error, &column.name))?;
         if dialect.decimal == Some(DecimalMark::Comma) && column.ty.is_numeric() && !value.is_null() {
             out[start..].iter_mut().filter(|byte| **byte == b'.').for_each(|byte| *byte = b',');
         }
@@ -48,10 +50,17 @@ pub(super) fn header(fields: &[Field], dialect: &Dialect) -> Vec<u8> {
     line
 }
 
-fn write_value(out: &mut Vec<u8>, value: &Value, ty: &SqlType, dialect: &Dialect) -> Result<()> {
+fn write_value(
+    out: &mut Vec<u8>,
+    value: &Value,
+    ty: &SqlType,
+    mut instants: Instants,
+    dialect: &Dialect,
+) -> Result<()> {
     match value {
         Value::Null => out.extend_from_slice(dialect.null.as_deref().unwrap_or_default().as_bytes()),
         Value::List(values) => {
+            let is_row = matches!(ty, SqlType::Row(_));
             for (at, value) in values.iter().enumerate() {
                 let ty = match ty {
                     SqlType::Array(element) => element,
@@ -63,14 +72,20 @@ fn write_value(out: &mut Vec<u8>, value: &Value, ty: &SqlType, dialect: &Dialect
                 }
                 out.extend((at > 0).then_some(dialect.element_delimiter));
                 let start = out.len();
-                write_value(out, value, ty, dialect)?;
+                write_value(out, value, ty, instants, dialect)?;
+                if is_row {
+                    instants = instants.after(ty);
+                }
                 if out[start..].contains(&dialect.element_delimiter) {
                     return Err(Error::failed("an element contains the delimiter of elements")
                         .with_remedy("choose another 'csv.array-element-delimiter', or the format 'json'"));
                 }
             }
         }
-        _ => scalar::write(out, value, ty)?,
+        _ => {
+            scalar::write(out, value, ty)?;
+            instants.write_zone(out, ty);
+        }
     }
     Ok(())
 }

@@ -40,6 +40,10 @@ pub struct Style {
     pub lenient: bool,
     /// A message may be an array of rows.
     pub reads_arrays: bool,
+    /// A column's instants are written with a `Z`.
+    pub writes_zones: bool,
+    /// The instants within the value that is written.
+    pub instants: scalar::Instants,
 }
 
 impl Style {
@@ -49,6 +53,7 @@ impl Style {
         // Decimals are always written as plain numbers.
         flag("encode.decimal-as-plain-number")?;
         let style = Style {
+            writes_zones: table.connector() == "filesystem",
             iso: standard == Some("ISO-8601"),
             omits_nulls: flag("encode.ignore-null-fields")?,
             requires_fields: flag("fail-on-missing-field")?,

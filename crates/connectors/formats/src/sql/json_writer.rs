@@ -1,6 +1,7 @@
 //! Writes values as JSON, as Flink's format does: decimals are numbers, and timestamps and bytes are text.
 
 use super::json::Style;
+use super::scalar::Instants;
 use super::{Field, in_column, scalar};
 use keystead_connectors::sql::sink::Encode;
 use keystead_sql_types::data::{SqlType, Value};
@@ -10,14 +11,17 @@ use keystead_stream::{Error, Result};
 pub fn encoder(fields: &[Field], style: Style) -> Encode {
     let member = |field: &Field| {
         let label = format!("{}:", serde_json::Value::from(field.column.name.as_str()));
-        field.slot.map(|slot| (label, slot, field.column.clone()))
+        let instants = if style.writes_zones { Instants::of(&field.column) } else { Instants::default() };
+        field.slot.map(|slot| (label, slot, field.column.clone(), Style { instants, ..style }))
     };
     let members: Vec<_> = fields.iter().filter_map(member).collect();
     Box::new(move |row, out| {
         out.push(b'{');
-        for (label, slot, column) in members.iter().filter(|(_, slot, _)| !style.omits_nulls || !row[*slot].is_null()) {
+        for (label, slot, column, style) in
+            members.iter().filter(|(_, slot, ..)| !style.omits_nulls || !row[*slot].is_null())
+        {
             out.extend_from_slice(label.as_bytes());
-            write(out, &row[*slot], &column.ty, style).map_err(|error| in_column(error, &column.name))?;
+            write(out, &row[*slot], &column.ty, *style).map_err(|error| in_column(error, &column.name))?;
             out.push(b',');
         }
         close(out, b'}');
@@ -56,9 +60,12 @@ pub fn write(out: &mut Vec<u8>, value: &Value, ty: &SqlType, style: Style) -> Re
         }
         (Value::List(values), SqlType::Row(fields)) => {
             out.push(b'{');
-            for (value, field) in values.iter().zip(fields).filter(|(value, _)| !style.omits_nulls || !value.is_null())
-            {
-                write_member(out, &field.name, value, &field.ty, style)?;
+            let mut style = style;
+            for (value, field) in values.iter().zip(fields) {
+                if !style.omits_nulls || !value.is_null() {
+                    write_member(out, &field.name, value, &field.ty, style)?;
+                }
+                style.instants = style.instants.after(&field.ty);
             }
             close(out, b'}');
         }
@@ -71,12 +78,18 @@ pub fn write(out: &mut Vec<u8>, value: &Value, ty: &SqlType, style: Style) -> Re
                 }
                 let mut name = Vec::new();
                 scalar::write(&mut name, &entry[0], key)?;
+                style.instants.write_zone(&mut name, key);
+                let style = Style { instants: style.instants.after(key), ..style };
                 write_member(out, &String::from_utf8_lossy(&name), &entry[1], element, style)?;
             }
             close(out, b'}');
         }
         (Value::Int(micros), SqlType::Timestamp(_)) => {
-            quoted(out, |out| scalar::write_timestamp(out, *micros, if style.iso { b'T' } else { b' ' }))?;
+            quoted(out, |out| {
+                scalar::write_timestamp(out, *micros, if style.iso { b'T' } else { b' ' })?;
+                style.instants.write_zone(out, ty);
+                Ok(())
+            })?;
         }
         (Value::Bytes(bytes), _) if style.hex => quoted(out, |out| {
             out.extend_from_slice(b"\\\\x");

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{Datelike, NaiveDate};
 use keystead_connectors::sql::options::printable;
-use keystead_sql_types::data::{SqlType, Value, text};
+use keystead_sql_types::data::{Column, SqlType, Value, text};
 use keystead_stream::{Error, Result};
 use std::borrow::Cow;
 
@@ -177,4 +177,34 @@ pub(super) fn write_timestamp(out: &mut Vec<u8>, micros: i64, separator: u8) -> 
     let zeros = if fraction == 0 { 7 } else { text.iter().rev().take_while(|digit| **digit == b'0').count() };
     out.extend_from_slice(&text[..text.len() - zeros]);
     Ok(())
+}
+
+/// Which timestamps within a type are instants: a bit for each, in the order of writing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Instants(u128);
+
+impl Instants {
+    pub(super) fn of(column: &Column) -> Instants {
+        Instants(column.details.instants.bytes().rev().fold(0, |bits, digit| (bits << 1) | u128::from(digit == b'1')))
+    }
+
+    /// Those that are left after a part of this type.
+    pub(super) fn after(self, ty: &SqlType) -> Instants {
+        match ty {
+            _ if self.0 == 0 => self,
+            SqlType::Timestamp(_) => Instants(self.0 >> 1),
+            SqlType::Array(element) => self.after(element),
+            SqlType::Row(fields) => fields.iter().fold(self, |rest, field| rest.after(&field.ty)),
+            SqlType::Map(..) | SqlType::Multiset(_) => ty.entry().into_iter().fold(self, Instants::after),
+            _ => self,
+        }
+    }
+
+    /// Appends the zone to a value of this type that has just been written, if it is an instant.
+    #[inline]
+    pub(super) fn write_zone(self, out: &mut Vec<u8>, ty: &SqlType) {
+        if self.0 & 1 == 1 && matches!(ty, SqlType::Timestamp(_)) {
+            out.push(b'Z');
+        }
+    }
 }

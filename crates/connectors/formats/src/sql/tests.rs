@@ -116,6 +116,21 @@ fn csv_files_tell_null_from_empty_text() {
     assert_eq!(arrow::to_rows(&columns.finish().unwrap().rows).unwrap(), [row]);
 }
 
+#[test]
+fn files_have_the_zone_of_an_instant() {
+    let times = SqlType::Row(["x", "y"].map(|name| Column::new(name, SqlType::Timestamp(3))).to_vec());
+    let row = vec![Value::List(vec![Value::Int(0), Value::Int(0)])];
+    for (name, expected) in [
+        ("csv", r#""1970-01-01 00:00:00;1970-01-01 00:00:00Z""#),
+        ("json", r#"{"a":{"x":"1970-01-01 00:00:00","y":"1970-01-01 00:00:00Z"}}"#),
+    ] {
+        let mut table = table(std::slice::from_ref(&times), &[("connector", "filesystem"), ("format", name)]);
+        table.columns[0].details.instants = "01".to_owned();
+        assert_eq!(encode(&table, &row), expected.as_bytes());
+        assert_eq!(decode(&table, &[expected.as_bytes()]).0, std::slice::from_ref(&row));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

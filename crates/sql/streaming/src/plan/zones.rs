@@ -46,8 +46,14 @@ pub fn tidy(op: &mut Op) {
     if let Op::Scan(scan @ Scan { watermark: None, .. }) = op {
         set(scan, None);
     }
-    if let Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) = op {
-        forget_instants(table);
+    match op {
+        // These formats write an instant with its zone.
+        Op::Insert(table)
+            if table.connector() == "filesystem" && matches!(table.option("format"), Some("csv" | "json")) => {}
+        Op::Scan(Scan { table, .. }) | Op::LookupJoin(LookupJoin { table, .. }) | Op::Insert(table) => {
+            forget_instants(table);
+        }
+        _ => {}
     }
 }
 

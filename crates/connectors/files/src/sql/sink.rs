@@ -63,7 +63,9 @@ pub(super) fn target(table: &Table, spec: &Spec) -> Result<Target> {
         write_row(row, out)
     });
     let (front, linger) = rolling::front(table)?;
-    let columns = Vec::from_iter(spec.stored.iter().map(|at| &table.columns[*at]));
+    let mut columns = Vec::from_iter(spec.stored.iter().map(|at| table.columns[*at].clone()));
+    // Times with and without a zone can share a file, so saved parts still fit.
+    columns.iter_mut().for_each(|column| column.details.instants.clear());
     let dialect = Vec::from_iter(
         table.options.iter().filter(|(name, _)| name.starts_with("csv.") || name.starts_with(avro::PREFIX)),
     );

@@ -105,6 +105,31 @@ async fn commands_transactions_and_scripts_span_slots() {
 }
 
 #[tokio::test]
+async fn a_pipelined_command_is_not_seen_before_the_one_ahead_of_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut peers = peers(1, dir.path(), OPTIONS);
+    start(&mut peers).await;
+    let (mut producer, mut consumer) = (connect(&peers[0]), connect(&peers[0]));
+
+    // The keys are spread over the partitions. Many writes to one key keep its partition busy for several commits.
+    const WRITES: i64 = 300;
+    let large = "x".repeat(4096);
+    for job in 0..8 {
+        let (data, queue) = (format!("data-{job}"), format!("queue-{job}"));
+        let mut commands = Vec::new();
+        for _ in 0..WRITES {
+            commands.push(format!("hincrby {data} {large} 1"));
+        }
+        commands.push(format!("zadd {queue} 1 job"));
+        std::thread::scope(|scope| {
+            scope.spawn(|| pipeline(&mut producer, &Vec::from_iter(commands.iter().map(String::as_str))));
+            assert_eq!(ask(&mut consumer, &format!("bzpopmin {queue} 60")).items().len(), 3);
+            assert_eq!(number(&ask(&mut consumer, &format!("hget {data} {large}"))), WRITES);
+        });
+    }
+}
+
+#[tokio::test]
 async fn sums_stay_constant_and_no_job_is_lost_through_a_kill_and_a_join() {
     let dir = tempfile::tempdir().unwrap();
     let mut peers = peers(4, dir.path(), OPTIONS);

@@ -32,6 +32,8 @@ pub struct Unit {
     pub resp3: bool,
     /// Whether it may write.
     pub writes: bool,
+    /// Whether it must take effect after the unit before it, even if that has another slot.
+    pub follows: bool,
     /// What its commands need to know about their connection.
     pub origin: Origin,
     /// The work.
@@ -41,10 +43,11 @@ pub struct Unit {
 impl Unit {
     /// The flag of a unit whose origin is not the default one.
     const HAS_ORIGIN: u8 = 1 << 4;
+    const FOLLOWS: u8 = 1 << 5;
 
     /// A unit with the default origin, whose reply is in RESP2.
     pub fn new(slot: Option<u16>, writes: bool, work: Work) -> Self {
-        Unit { slot, resp3: false, writes, origin: Origin::default(), work }
+        Unit { slot, resp3: false, writes, follows: false, origin: Origin::default(), work }
     }
 
     /// The key, if this is a `GET`.
@@ -83,7 +86,8 @@ impl Unit {
         };
         let has_origin = self.origin != Origin::default();
         let origin_flag = if has_origin { Unit::HAS_ORIGIN } else { 0 };
-        out.push(origin_flag | kind << 2 | u8::from(self.writes) << 1 | u8::from(self.resp3));
+        let follows_flag = if self.follows { Unit::FOLLOWS } else { 0 };
+        out.push(follows_flag | origin_flag | kind << 2 | u8::from(self.writes) << 1 | u8::from(self.resp3));
         put_varint(out, self.slot.map_or(0, |slot| u64::from(slot) + 1));
         if has_origin {
             self.origin.encode(out);
@@ -107,7 +111,7 @@ impl Unit {
         let flags = input.try_get_u8().ok()?;
         let slot = u16::try_from(take_varint(input)?).ok().filter(|slot| *slot <= crate::SLOTS)?.checked_sub(1);
         let origin = if flags & Unit::HAS_ORIGIN == 0 { Origin::default() } else { Origin::decode(input)? };
-        let work = match (flags & !Unit::HAS_ORIGIN) >> 2 {
+        let work = match (flags & !(Unit::HAS_ORIGIN | Unit::FOLLOWS)) >> 2 {
             0 => Work::Command(take_list(input)?),
             1 => {
                 let watched = (0..take_varint(input)?).map(|_| Some((take_bytes(input)?, take_varint(input)?)));
@@ -117,7 +121,8 @@ impl Unit {
             2 => Work::Revisions(take_list(input)?),
             _ => return None,
         };
-        Some(Unit { slot, resp3: flags & 1 != 0, writes: flags & 2 != 0, origin, work })
+        let follows = flags & Unit::FOLLOWS != 0;
+        Some(Unit { slot, resp3: flags & 1 != 0, writes: flags & 2 != 0, follows, origin, work })
     }
 }
 

@@ -46,6 +46,12 @@ struct Gathered {
 }
 
 impl Round {
+    async fn answered(&self) {
+        while self.state.lock().missing > 0 {
+            self.complete.notified().await;
+        }
+    }
+
     fn deliver(&self, index: usize, answer: Answer) {
         let mut state = self.state.lock();
         state.bytes += answer.reply.len();
@@ -64,6 +70,9 @@ impl Round {
     }
 }
 
+/// A unit, after its partition and its position in the round.
+type Routed = (usize, usize, Unit);
+
 /// A unit, with the round and the position that its answer goes to.
 type Queued = (Unit, Arc<Round>, usize);
 
@@ -79,7 +88,7 @@ struct Lane {
 
 impl Lane {
     /// Delivers the answers to the first of `count` units. Returns those that the leader has deferred, followed by their
-    /// connections' other units for the same slots.
+    /// connections' units that must not overtake them.
     fn settle(&mut self, count: usize, answers: Vec<Answer>) -> Vec<Queued> {
         let mut deferred = Vec::new();
         for (queued, answer) in self.queue.drain(..answers.len().min(count)).zip(answers) {
@@ -88,8 +97,12 @@ impl Lane {
         if !deferred.is_empty() {
             let order_of = |(unit, round, _): &Queued| (Arc::as_ptr(round), unit.slot);
             let behind = BTreeSet::from_iter(deferred.iter().map(order_of));
+            let rounds = BTreeSet::from_iter(behind.iter().map(|(round, _)| *round));
+            let must_wait = |queued: &Queued| {
+                behind.contains(&order_of(queued)) || (queued.0.follows && rounds.contains(&Arc::as_ptr(&queued.1)))
+            };
             let later: VecDeque<Queued>;
-            (later, self.queue) = self.queue.drain(..).partition(|queued| behind.contains(&order_of(queued)));
+            (later, self.queue) = self.queue.drain(..).partition(must_wait);
             deferred.extend(later);
         }
         deferred
@@ -134,8 +147,8 @@ fn answer_now(getter: &mut Getter<'_>, unit: &Unit) -> Option<Answer> {
 }
 
 impl Server {
-    /// Runs one connection's units: all in order, or else those of each partition. `None` if their replies exceed the
-    /// limit.
+    /// Runs one connection's units: with `in_order` in the lane of those that span slots, and otherwise at their
+    /// partitions. `None` if their replies exceed the limit.
     pub(super) async fn execute(
         self: &Arc<Self>,
         round: &Arc<Round>,
@@ -147,15 +160,30 @@ impl Server {
             Ok(table) => table,
             Err(error) => return Some(vec![Answer::error(error_text(&error)); units.len()]),
         };
-        *round.state.lock() =
-            Gathered { answers: vec![Answer::default(); units.len()], missing: units.len(), bytes: 0 };
-        let (lanes, partitions) = (&table.all, table.partitions.len());
+        *round.state.lock() = Gathered { answers: vec![Answer::default(); units.len()], ..Gathered::default() };
         let partition_of = |unit: &Unit| match in_order {
-            true => partitions,
+            true => table.partitions.len(),
             false => table.partitions.partition_point(|slots| slots.last.0 < unit.slot.unwrap_or(0)),
         };
-        let mut routed: Vec<_> =
-            units.into_iter().enumerate().map(|(at, unit)| (partition_of(&unit), at, unit)).collect();
+        // The units that may run concurrently.
+        let mut together: Vec<Routed> = Vec::with_capacity(units.len());
+        for (at, unit) in units.into_iter().enumerate() {
+            let partition = partition_of(&unit);
+            if unit.follows && together.last().is_some_and(|(previous, ..)| *previous != partition) {
+                self.enqueue(&table, round, database, std::mem::take(&mut together));
+                round.answered().await;
+            }
+            together.push((partition, at, unit));
+        }
+        self.enqueue(&table, round, database, together);
+        round.answered().await;
+        let Gathered { answers, bytes, .. } = std::mem::take(&mut *round.state.lock());
+        (bytes <= MAX_ROUND_BYTES).then_some(answers)
+    }
+
+    /// Adds units to the lanes of their partitions, unless this peer can answer them at once.
+    fn enqueue(self: &Arc<Self>, table: &Arc<LaneTable>, round: &Arc<Round>, database: u8, mut routed: Vec<Routed>) {
+        round.state.lock().missing += routed.len();
         routed.sort_unstable_by_key(|(partition, at, _)| (*partition, *at));
         let has_gets = routed.iter().any(|each| each.2.plain_get().is_some());
         let mut getter = has_gets.then(|| self.node.router.getter(redis::map_of(database))).flatten();
@@ -175,19 +203,14 @@ impl Server {
             let Some((_, at, first)) = units.find(|(_, at, unit)| !is_answered(*at, unit)) else {
                 continue;
             };
-            let mut lane = lanes[partition].lanes[usize::from(database)][usize::from(writes)].lock();
-            lane.queue.push_back((first, round.clone(), at));
+            let mut lane = table.all[partition].lanes[usize::from(database)][usize::from(writes)].lock();
+            // What precedes it in the lane is another connection's.
+            lane.queue.push_back((Unit { follows: false, ..first }, round.clone(), at));
             lane.queue.extend(units.map(|(_, at, unit)| (unit, round.clone(), at)));
             if !std::mem::replace(&mut lane.is_active, true) {
-                self.start_draining(&table, partition, database, writes);
+                self.start_draining(table, partition, database, writes);
             }
         }
-        drop(is_answered);
-        while round.state.lock().missing > 0 {
-            round.complete.notified().await;
-        }
-        let Gathered { answers, bytes, .. } = std::mem::take(&mut *round.state.lock());
-        (bytes <= MAX_ROUND_BYTES).then_some(answers)
     }
 
     fn start_draining(self: &Arc<Self>, table: &Arc<LaneTable>, partition: usize, database: u8, writes: bool) {

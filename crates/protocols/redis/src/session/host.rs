@@ -76,7 +76,7 @@ pub trait Host: Send {
     /// Records an administrative command that has run.
     fn audit(&self, command: &str);
 
-    /// Runs units, those of one slot in order, and returns an answer for each.
+    /// Runs units and returns an answer for each. Those of one slot keep their order, as does one that [`Unit::follows`].
     fn execute(&mut self, units: Vec<Unit>) -> impl Future<Output = Vec<Answer>> + Send;
 
     /// Runs units of any slots, all in order.

@@ -1,5 +1,5 @@
-//! A connection's state machine. Consecutive commands with keys are gathered and run together, as far as that keeps
-//! their order. Any other command waits for those before it.
+//! A connection's state machine. Consecutive commands with keys are gathered and run together, so that a pipeline costs
+//! as few round trips as its order allows. Any other command waits for those before it.
 
 mod access;
 mod blocking;
@@ -184,7 +184,7 @@ impl<H: Host> Session<H> {
         if spec.is_data() && !spec.blocks() {
             self.track(spec, &args);
             return match self.route(spec, &args) {
-                Ok(Some(slot)) if !self.could_overtake(slot) => {
+                Ok(Some(slot)) if !self.could_overtake(spec, &args, slot) => {
                     self.gather(spec, Some(slot), args);
                     Ok(())
                 }
@@ -207,7 +207,7 @@ impl<H: Host> Session<H> {
     }
 
     fn unit(&self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) -> Unit {
-        Unit { slot, resp3: self.resp3, writes: spec.writes(), origin: self.origin(), work: Work::Command(args) }
+        Unit { resp3: self.resp3, origin: self.origin(), ..Unit::new(slot, spec.writes(), Work::Command(args)) }
     }
 
     fn origin(&self) -> Origin {

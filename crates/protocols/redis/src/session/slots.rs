@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// What is known about the gathered units.
 #[derive(Default)]
 pub(super) struct Round {
-    /// They run in order, whatever their slots. Otherwise only those of one slot do.
+    /// They may use any slots, and run in order as one batch. Otherwise each goes to the partition of its slot.
     pub is_ordered: bool,
     has_several_slots: bool,
     /// One of them may use any key, so a later command for another slot joins it in an ordered round.
@@ -36,17 +36,21 @@ impl<H: Host> Session<H> {
         !self.follows_redirects
     }
 
-    /// Whether a command of this slot could take effect before a gathered one. A cluster client spreads its slots over
-    /// connections, so it expects no order between them.
-    pub(super) fn could_overtake(&self, slot: u16) -> bool {
+    /// Whether the command and a gathered one could change places, because one of them may use keys that it does not name.
+    pub(super) fn could_overtake(&self, spec: &Spec, args: &[Bytes], slot: u16) -> bool {
         let is_elsewhere =
             self.round.has_several_slots || self.units.last().is_some_and(|last| last.slot != Some(slot));
-        is_elsewhere && !self.round.is_ordered && !self.follows_redirects
+        is_elsewhere
+            && !self.round.is_ordered
+            && !self.follows_redirects
+            && (self.round.has_script || spec.uses_any_key(args))
     }
 
     pub(super) fn gather(&mut self, spec: &Spec, slot: Option<u16>, args: Vec<Bytes>) {
         self.round.has_script |= spec.uses_any_key(&args);
-        let unit = self.unit(spec, slot, args);
+        // A cluster client spreads its slots over connections, so it expects no order between them.
+        let follows = !self.follows_redirects && !self.units.is_empty();
+        let unit = Unit { follows, ..self.unit(spec, slot, args) };
         self.planned.push(if spec.is_script() && slot.is_none() {
             Planned::Script(unit.clone())
         } else {
@@ -79,10 +83,7 @@ impl<H: Host> Session<H> {
             }
             Ok(None) => self.gather(spec, None, args),
             Ok(slot) => {
-                match self.round.has_script || spec.uses_any_key(&args) {
-                    true => self.round.is_ordered = true,
-                    false => self.run_gathered().await,
-                }
+                self.round.is_ordered = true;
                 self.gather(spec, slot, args);
             }
         }

@@ -75,7 +75,8 @@ impl<H: Host> Session<H> {
             let writes = data().any(|(spec, _)| spec.writes());
             data().for_each(|(spec, args)| self.track(spec, args));
             let work = Work::Transaction(watched, data().map(|(_, args)| args.clone()).collect());
-            let unit = Unit { slot: slots.first().copied(), resp3: self.resp3, writes, origin: self.origin(), work };
+            let unit =
+                Unit { resp3: self.resp3, origin: self.origin(), ..Unit::new(slots.first().copied(), writes, work) };
             let kept = unit.slot.is_none().then(|| unit.clone());
             let answer = if spans { self.execute_spanning(unit).await } else { self.execute_one(unit).await };
             results = self.follow_up(kept, answer).await;

@@ -56,20 +56,26 @@ fn round_sizes(lines: &str) -> Vec<usize> {
     client.session.host.rounds.iter().map(Vec::len).collect()
 }
 
+/// Whether each unit that the host ran had to follow the one before it.
+fn following(lines: &str) -> Vec<bool> {
+    let mut client = Client::new();
+    client.text(lines);
+    client.session.host.following
+}
+
 #[test]
-fn a_command_runs_after_those_before_it() {
+fn a_plain_clients_command_runs_after_those_before_it() {
     for command in ["rpush q 1", "xadd q * f v", "rpoplpush q q", "zadd q 1 a", "sadd q a", "set q 1", "get q"] {
-        assert_eq!(round_sizes(&format!("set a 1\nset b 1\n{command}\nset c 1")), [1, 1, 1, 1], "{command}");
+        assert_eq!(following(&format!("set a 1\n{command}\nset c 1")), [false, true, true], "{command}");
     }
     // A script may use any key, so its whole round runs in order.
-    assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [1, 3]);
+    assert_eq!(round_sizes("set a 1\nset b 1\neval 'return 1' 1 q\nset c 1"), [4]);
     assert_eq!(round_sizes("set {q}a 1\nmset b 1 {q}c 1\nrpush q 1\nrpush r 1"), [4]);
 }
 
 #[test]
-fn commands_of_one_slot_and_cluster_clients_do_not_wait() {
-    assert_eq!(round_sizes("set {q}a 1\nrpush q 1\nrpush q 2"), [3]);
-    assert_eq!(round_sizes("cluster slots\nset b 1\nrpush c 1"), [2]);
+fn a_cluster_clients_slots_do_not_wait_for_each_other() {
+    assert_eq!(following("cluster slots\nset b 1\nrpush c 1"), [false, false]);
 }
 
 #[test]

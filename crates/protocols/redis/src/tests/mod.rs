@@ -111,6 +111,7 @@ struct MemoryHost {
     user: Option<String>,
     /// The slots of the units that have run together.
     rounds: Vec<Vec<Option<u16>>>,
+    following: Vec<bool>,
     /// The commands that another client sends during each wait. A wait without any reaches its deadline.
     meanwhile: VecDeque<&'static str>,
     /// Their replies.
@@ -190,6 +191,7 @@ impl Host for MemoryHost {
 
     async fn execute(&mut self, units: Vec<Unit>) -> Vec<Answer> {
         self.rounds.push(units.iter().map(|unit| unit.slot).collect());
+        self.following.extend(units.iter().map(|unit| unit.follows));
         let answers: Vec<Answer> = units.iter().map(|unit| self.store.lock().unwrap().run(unit)).collect();
         if let Some(lines) = self.after_error.take_if(|_| answers.iter().any(|each| each.reply.starts_with(b"-"))) {
             Client::to(self.clone()).text(lines);

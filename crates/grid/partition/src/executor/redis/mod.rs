@@ -4,9 +4,9 @@
 //! A unit first runs here with a small budget. If it needs more, needs the disk, or is a script, it runs again on
 //! [another thread](elsewhere), so that Raft's threads are never held up.
 //!
-//! A unit may need a locked slot or another partition. A batch for a whole partition *defers* it, and the later units of
-//! its slot, by empty answers, so that other connections are not held up. Any other batch keeps its order: it ends
-//! there, or if the unit is its first, it waits or becomes a [transaction](spanning).
+//! A unit may need a locked slot or another partition. A batch for a whole partition *defers* it by an empty answer, so
+//! that other connections are not held up, and with it the later units of its slot and those that follow it. Any other
+//! batch keeps its order: it ends there, or if the unit is its first, it waits or becomes a [transaction](spanning).
 
 mod ahead;
 mod elsewhere;
@@ -196,9 +196,10 @@ impl Run {
         let mut replies = Vec::with_capacity(1 + 8 * units.len());
         replies.push(VERSION);
         let (database, mut spent, mut waited) = (Database::of(map), 0, Duration::ZERO);
-        let mut deferred = BTreeSet::new();
+        let (mut deferred, mut is_deferring) = (BTreeSet::new(), false);
         for (at, unit) in units.iter().enumerate() {
-            if deferred.contains(&unit.slot) {
+            is_deferring = deferred.contains(&unit.slot) || (is_deferring && unit.follows);
+            if is_deferring {
                 Answer::default().encode(&mut replies);
                 continue;
             }
@@ -223,6 +224,7 @@ impl Run {
                 Tried::TooHeavy => Executed::refusal(OVER_BUDGET),
                 Tried::Spans if defers => {
                     deferred.insert(unit.slot);
+                    is_deferring = true;
                     Executed::default()
                 }
                 Tried::Spans if at == 0 => return Ok(Batch::Spans),

@@ -43,7 +43,7 @@ const KNOWN: &[(&str, &str, &[&str])] = &[
     ("jit", "off", ANY),
     ("lc_collate", "C", &[]),
     ("lc_ctype", "C", &[]),
-    ("lock_timeout", "0", ANY),
+    ("lock_timeout", "0", &[]),
     ("max_identifier_length", "63", &[]),
     ("max_index_keys", "32", &[]),
     ("search_path", "public", ANY),

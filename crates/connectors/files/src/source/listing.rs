@@ -89,7 +89,8 @@ pub(super) fn list(path: &Path) -> Result<BTreeMap<String, Stamp>> {
 
 /// Whether a directory that is not ignored has a file that is not, at any depth.
 fn holds_files(directory: &Path) -> Result<bool> {
-    if directory.file_name().is_some_and(is_ignored_directory) {
+    // The root of a mounted volume has a `lost+found`, which only root can read.
+    if directory.file_name().is_some_and(|name| is_ignored_directory(name) || name == "lost+found") {
         return Ok(false);
     }
     let entries = match fs::read_dir(directory) {

@@ -154,6 +154,14 @@ fn wrong_options_are_refused() {
 }
 
 #[test]
+fn the_root_of_a_volume_can_be_read() {
+    let folder = Folder::new();
+    folder.write("a", "a");
+    folder.write("lost+found/12", "recovered");
+    assert_eq!(events(&Files::lines(folder.path())).unwrap(), ["a"]);
+}
+
+#[test]
 fn a_directory_with_files_in_a_subdirectory_needs_a_glob() {
     let folder = Folder::new();
     folder.write("a", "a");

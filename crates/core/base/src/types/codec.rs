@@ -303,6 +303,33 @@ mod tests {
     }
 
     #[test]
+    fn elements_that_differ_in_the_order_of_a_list_keep_their_own_fields() {
+        #[derive(Serialize, Deserialize)]
+        struct Route {
+            path: Vec<u32>,
+        }
+        let (a, b) = (json!({"path": [1, 2], "serial": "a"}), json!({"path": [2, 1], "serial": "b"}));
+        assert_eq!(updated::<Vec<Route>>(&json!([a, b]), |routes| routes.reverse()), Ok(json!([b, a])));
+    }
+
+    #[test]
+    fn an_element_with_only_doubles_and_empty_fields_can_be_edited() {
+        #[derive(Serialize, Deserialize)]
+        struct Priced {
+            pieces: u32,
+            price: f64,
+        }
+        for cents in 1..500 {
+            let stored = json!([{"pieces": 1, "price": f64::from(cents) / 7.0 * 1.19, "note": null, "tags": []}]);
+            let before = Bytes::from(stored.to_string());
+            let mut lines = <Json as Codec<Vec<Priced>>>::decode(&before).expect("decodes");
+            lines[0].pieces = 2;
+            let now = <Json as Codec<Vec<Priced>>>::rewrite(&lines, &before).expect("rewritten");
+            assert!(now.starts_with(br#"[{"pieces":2,"#), "{stored}");
+        }
+    }
+
+    #[test]
     fn untouched_json_numbers_keep_their_digits() {
         #[derive(Serialize, Deserialize)]
         struct Stock {

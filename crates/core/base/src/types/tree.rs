@@ -48,6 +48,20 @@ impl Tree {
         }
     }
 
+    /// As [`Tree::sorted`], but lists keep their order.
+    pub(super) fn with_sorted_maps(&self) -> Tree {
+        match self {
+            Tree::List(items) => Tree::List(items.iter().map(Tree::with_sorted_maps).collect()),
+            Tree::Map(fields) => {
+                let mut fields: Vec<_> =
+                    fields.iter().map(|(name, value)| (name.clone(), value.with_sorted_maps())).collect();
+                fields.sort_unstable();
+                Tree::Map(fields)
+            }
+            scalar => scalar.clone(),
+        }
+    }
+
     /// The value with its maps and lists sorted, for comparisons: a `HashMap` or `HashSet` is written in any order.
     pub(super) fn sorted(&self) -> Tree {
         match self {

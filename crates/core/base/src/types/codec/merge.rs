@@ -147,13 +147,29 @@ fn digits(number: &str) -> String {
     mantissa.filter(char::is_ascii_digit).collect::<String>().trim_matches('0').to_owned()
 }
 
-/// For each element of `new`, the position of an equal one in `known`. Equal elements are paired in order.
+/// Whether `known` has fewer digits than `old`. The JSON parser may miss a double by its last bits, which does not count.
+fn loses_digits(old: &str, known: &str) -> bool {
+    let is_same_double = old.parse::<f64>().ok().zip(known.parse::<f64>().ok()).is_some_and(|(stored, read)| {
+        digits(old) == digits(&format!("{stored:e}")) && stored.to_bits().abs_diff(read.to_bits()) <= 2
+    });
+    digits(old) != digits(known) && !is_same_double
+}
+
+/// For each element of `new`, the position of an equal one in `known`. Equal elements are paired in order, and first
+/// those whose inner lists have the same order too.
 fn origins(known: &[Tree], new: &[Tree]) -> Vec<Option<usize>> {
-    let mut places: BTreeMap<&Tree, VecDeque<usize>> = BTreeMap::new();
-    for (at, element) in known.iter().enumerate() {
-        places.entry(element).or_default().push_back(at);
+    let mut origins = vec![None; new.len()];
+    for normalised in [Tree::with_sorted_maps, Tree::sorted] {
+        let paired: BTreeSet<usize> = origins.iter().flatten().copied().collect();
+        let mut places: BTreeMap<Tree, VecDeque<usize>> = BTreeMap::new();
+        for (at, element) in known.iter().enumerate().filter(|(at, _)| !paired.contains(at)) {
+            places.entry(normalised(element)).or_default().push_back(at);
+        }
+        for (element, origin) in new.iter().zip(&mut origins).filter(|(_, origin)| origin.is_none()) {
+            *origin = places.get_mut(&normalised(element)).and_then(VecDeque::pop_front);
+        }
     }
-    new.iter().map(|element| places.get_mut(element)?.pop_front()).collect()
+    origins
 }
 
 fn in_doubt() -> String {
@@ -225,7 +241,7 @@ impl Merge {
     fn list(&self, old: &[Tree], known: &[Tree], new: &[Tree]) -> Result<Vec<Tree>, String> {
         let before: Vec<_> = known.iter().map(Tree::sorted).collect();
         let after: Vec<_> = new.iter().map(Tree::sorted).collect();
-        let origins = origins(&before, &after);
+        let origins = origins(known, new);
         if !after.starts_with(&before) {
             let mut counts: BTreeMap<&Tree, (usize, usize)> = BTreeMap::new();
             before.iter().for_each(|element| counts.entry(element).or_default().0 += 1);
@@ -255,14 +271,15 @@ impl Merge {
                 stored.iter().any(|(name, value)| match read.get(name) {
                     Some(inner) => self.holds_more(value, inner),
                     None if self.is_renamed(value) => !names(value).is_subset(&names(known)),
-                    None => true,
+                    // The program's type may leave out a field that has no value.
+                    None => !matches!(value, Tree::Nil) && !matches!(value, Tree::List(items) if items.is_empty()),
                 })
             }
             (Tree::List(old), Tree::List(known)) if is_in_order(old, known) => {
                 old.iter().zip(known).any(|(old, known)| self.holds_more(old, known))
             }
             (Tree::List(_), Tree::List(_)) => !names(old).is_subset(&names(known)),
-            (Tree::Number(old), Tree::Number(known)) => digits(old) != digits(known),
+            (Tree::Number(old), Tree::Number(known)) => loses_digits(old, known),
             (Tree::Double(old), Tree::Single(known)) => *old != f64::from(f32::from_bits(*known)).to_bits(),
             _ => false,
         }

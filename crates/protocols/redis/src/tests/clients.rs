@@ -60,7 +60,7 @@ fn round_sizes(lines: &str) -> Vec<usize> {
 fn following(lines: &str) -> Vec<bool> {
     let mut client = Client::new();
     client.text(lines);
-    client.session.host.following
+    client.session.host.following.clone()
 }
 
 #[test]

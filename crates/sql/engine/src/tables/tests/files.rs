@@ -142,7 +142,10 @@ fn text_that_is_guarded_against_spreadsheets_is_read_back_as_it_was() {
     insert(&format!("{table} INSERT INTO t {rows}"));
     assert_eq!(query(&format!("{table} SELECT s, a[1] FROM t")).unwrap(), ["'=A1|3", "'tis|5", "+47 22|-1", "=A1|4"]);
     let files = fs::read_dir(dir.path()).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
-    assert!(files.collect::<String>().lines().all(|line| line.starts_with('\'')));
+    let written: String = files.collect();
+    let mut texts: Vec<_> = written.lines().filter_map(|line| line.split(',').next()).collect();
+    texts.sort_unstable();
+    assert_eq!(texts, ["''=A1", "'=A1", "'tis", "+47 22"]);
 }
 
 #[test]

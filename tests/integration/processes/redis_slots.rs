@@ -111,20 +111,14 @@ async fn a_pipelined_command_is_not_seen_before_the_one_ahead_of_it() {
     start(&mut peers).await;
     let (mut producer, mut consumer) = (connect(&peers[0]), connect(&peers[0]));
 
-    // The keys are spread over the partitions. Many writes to one key keep its partition busy for several commits.
-    const WRITES: i64 = 300;
-    let large = "x".repeat(4096);
-    for job in 0..8 {
-        let (data, queue) = (format!("data-{job}"), format!("queue-{job}"));
-        let mut commands = Vec::new();
-        for _ in 0..WRITES {
-            commands.push(format!("hincrby {data} {large} 1"));
-        }
-        commands.push(format!("zadd {queue} 1 job"));
+    // The keys are spread over the partitions. Large values keep the data's partition busy for several commits.
+    for (job, data) in ["a", "b", "c", "d"].into_iter().enumerate() {
+        let mut commands = Vec::from_iter((0..12).map(|part| format!("setrange {{{data}}}{part} 900000 x")));
+        commands.extend([format!("set {data} 1"), format!("zadd queue-{job} 1 job")]);
         std::thread::scope(|scope| {
             scope.spawn(|| pipeline(&mut producer, &Vec::from_iter(commands.iter().map(String::as_str))));
-            assert_eq!(ask(&mut consumer, &format!("bzpopmin {queue} 60")).items().len(), 3);
-            assert_eq!(number(&ask(&mut consumer, &format!("hget {data} {large}"))), WRITES);
+            assert_eq!(ask(&mut consumer, &format!("bzpopmin queue-{job} 60")).items().len(), 3);
+            assert_eq!(number(&ask(&mut consumer, &format!("get {data}"))), 1);
         });
     }
 }
